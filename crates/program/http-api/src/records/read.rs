@@ -1,4 +1,4 @@
-//! GET: a page of records, and the position of the next.
+//! GET: a page of records, which is a `Consumer/Read` that stops, and the cursor of the next page.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -7,12 +7,13 @@ use std::time::Duration;
 use axum::response::Response;
 use http::{HeaderName, HeaderValue};
 use thalweg_notation::units::{MS_UNITS, scaled};
-use thalweg_proto::common::v1::IsolationLevel;
-use thalweg_proto::consumer::v1::{FetchPartition, FetchedPartition};
-use thalweg_proto::registry::v1::DecodedRecord;
-use tokio::time::Instant;
+use thalweg_proto::consumer::v1::{ReadResponse, Record};
+use thalweg_routes::Cursor;
+use thalweg_rpc::Error;
+use thalweg_rpc::unsent::Outlet;
+use tokio::time::{Instant, timeout_at};
 
-use super::reading::{Reading, Start};
+use super::reading::{self, Reading, Start};
 use crate::media;
 use crate::problem::Problem;
 use crate::query::Query;
@@ -25,20 +26,27 @@ const WAIT_MS_MAX: u64 = 60_000;
 
 /// A page ends with the record that takes it beyond this.
 const PAGE_BYTES_MAX: usize = 2 << 20;
-const FETCH_BYTES: u32 = 1 << 20;
-const PARTITION_BYTES_MIN: u32 = 16 << 10;
+const RESPONSE_BYTES: usize = 1 << 20;
+const PARTITION_BYTES_MIN: usize = 16 << 10;
 
-/// Fetches for one page. Most need one, but a log may have long stretches without a record to show.
-const FETCHES_MAX: usize = 8;
+/// A log may have long stretches without a record to show. After this time a page ends with the next response, even if it is empty.
+const READ_TIME_MAX: Duration = Duration::from_secs(8);
+
+/// A page that has records holds memory, so it waits only so long for more. An empty one may have to wait in line for its memory.
+const MORE_WAIT_MAX: Duration = Duration::from_secs(1);
+const FIRST_WAIT_MAX: Duration = Duration::from_secs(60);
 
 struct Page {
+    /// Its cursor is that after the records so far.
     reading: Reading,
     /// Records, each followed by `separator`.
     out: Vec<u8>,
     separator: &'static [u8],
-    /// Records that may still be added.
-    room: usize,
+    count: usize,
+    limit: usize,
     is_at_end: bool,
+    /// The first reason why the filter had no result for a record.
+    undecided: String,
 }
 
 pub(crate) async fn page(call: Call<'_>, topic: &str) -> Result<Response, Problem> {
@@ -50,30 +58,29 @@ pub(crate) async fn page(call: Call<'_>, topic: &str) -> Result<Response, Proble
     }
     let is_lines =
         media::JSON_LINES_NAMES.iter().any(|it| media::is_accepted(&call.head.headers, it));
-    let mut page = Page {
-        reading: Reading::begin(call.gateway, topic, from, query).await?,
-        out: if is_lines { Vec::new() } else { b"{\"records\":[\n".to_vec() },
-        separator: if is_lines { b"\n" } else { b",\n" },
-        room: limit,
-        is_at_end: false,
-    };
+    let mut reading = Reading::new(call.gateway, topic, from, query).await?;
+    if reading.request.filter.is_none() {
+        // Only the records of one response can be put in order, so each partition gets its share.
+        let share = (RESPONSE_BYTES / reading.partition_count.max(1)).max(PARTITION_BYTES_MIN);
+        reading.request.partition_max_bytes = u32::try_from(share).unwrap_or_default();
+    }
+    let (out, separator): (_, &[u8]) = if is_lines { (Vec::new(), b"\n") } else { (b"{\"records\":[\n".to_vec(), b",\n") };
+    let mut page = Page { reading, out, separator, count: 0, limit, is_at_end: false, undecided: String::new() };
     let until = Instant::now() + wait;
-    for _ in 0..FETCHES_MAX {
-        let is_empty = page.room == limit;
-        let wait = until.saturating_duration_since(Instant::now());
-        page.fill(if is_empty { wait } else { Duration::ZERO }).await?;
-        let is_waiting = page.room == limit && Instant::now() < until;
-        call.place.outlet.hold(page.out.len());
-        // A page must not wait for memory while it holds some.
-        let is_cut = page.room < limit && !call.place.outlet.is_plentiful();
-        if page.is_full() || is_cut || (page.is_at_end && !is_waiting) {
-            break;
+    page.fill(&call.place.outlet, Instant::now() + FIRST_WAIT_MAX).await?;
+    if page.count == 0 && Instant::now() < until {
+        page.reading.request.follow = true;
+        page.fill(&call.place.outlet, until).await?;
+        // A stream that follows has caught up for good, so only another look tells whether more records have come with these.
+        if page.count > 0 && page.is_at_end {
+            page.reading.request.follow = false;
+            page.fill(&call.place.outlet, until).await?;
         }
     }
-    if let Some(reason) = &page.reading.undecided {
-        call.heed.warn(format!("records for which `where` has no result are left out: {reason}"));
+    if !page.undecided.is_empty() {
+        call.heed.warn(format!("records for which `where` has no result are left out: {}", page.undecided));
     }
-    let (mut out, next) = (page.out, page.reading.cursor.to_string());
+    let (mut out, next) = (page.out, page.reading.request.cursor);
     if !is_lines {
         if out.ends_with(b",\n") {
             out.remove(out.len() - 2);
@@ -97,74 +104,67 @@ fn wait(query: &mut Query) -> Result<Duration, Problem> {
 
 impl Page {
     fn is_full(&self) -> bool {
-        self.room == 0 || self.out.len() >= PAGE_BYTES_MAX
+        self.count == self.limit || self.out.len() >= PAGE_BYTES_MAX
     }
 
-    /// Adds what one fetch brings.
-    async fn fill(&mut self, wait: Duration) -> Result<(), Problem> {
-        let fetched = match self.reading.filter {
-            Some(_) => self.reading.search(self.room, wait, |_| false).await?,
-            None => self.reading.fetch(self.next_fetch(), FETCH_BYTES, wait).await?,
-        };
-        let records: Vec<_> = fetched.iter().flat_map(|one| &one.records).collect();
-        let mut decoded = self.reading.decode(&records).await?.into_iter();
-        let decoded: Vec<Vec<_>> =
-            fetched.iter().map(|one| decoded.by_ref().take(one.records.len()).collect()).collect();
-        self.take(&fetched, &decoded);
-        let end = |one: &FetchedPartition| match self.reading.isolation {
-            IsolationLevel::ReadCommitted => one.last_stable_offset,
-            _ => one.high_watermark,
-        };
-        let cursor = &self.reading.cursor.offsets;
-        self.is_at_end = fetched.iter().all(|one| cursor.get(&one.partition) >= Some(&end(one)));
-        Ok(())
-    }
-
-    fn next_fetch(&self) -> Vec<FetchPartition> {
-        let cursor = &self.reading.cursor.offsets;
-        let share = (FETCH_BYTES / u32::try_from(cursor.len()).unwrap_or(u32::MAX).max(1))
-            .max(PARTITION_BYTES_MIN);
-        let mut asked = self.reading.positions(share);
-        // The first partitions can fill a fetch, so the order rotates as the reader advances.
-        let progress = cursor.values().fold(0_usize, |sum, it| sum.wrapping_add(*it as usize));
-        let first = (progress.wrapping_mul(0x9e37_79b9) >> 16) % asked.len().max(1);
-        asked.rotate_left(first);
-        asked
+    /// Adds the records of one Read. The first must come before `until`.
+    async fn fill(&mut self, outlet: &Outlet, until: Instant) -> Result<(), Error> {
+        let (began, follows) = (Instant::now(), self.reading.request.follow);
+        let (mut responses, mut response) = self.reading.open().await?;
+        loop {
+            self.take(response).await?;
+            let is_over = if self.count == 0 {
+                !follows && (self.is_at_end || began.elapsed() >= READ_TIME_MAX)
+            } else {
+                outlet.hold(self.out.len());
+                // A page must not wait for memory while it holds some.
+                self.is_at_end || self.is_full() || !outlet.is_plentiful() || began.elapsed() >= READ_TIME_MAX
+            };
+            let until = if self.count == 0 { until } else { Instant::now() + MORE_WAIT_MAX };
+            if is_over {
+                return Ok(());
+            }
+            let Ok(next) = timeout_at(until, responses.next()).await else { return Ok(()) };
+            let Some(next) = next? else { return Ok(()) };
+            response = next;
+        }
     }
 
     /// Takes the oldest next record of any partition, until the page is full.
-    fn take(&mut self, fetched: &[FetchedPartition], decoded: &[Vec<DecodedRecord>]) {
-        let mut heads = BinaryHeap::new();
-        for index in 0..fetched.len() {
-            heads.extend(self.advance(fetched, index, 0));
+    async fn take(&mut self, response: ReadResponse) -> Result<(), Error> {
+        let ReadResponse { records, cursor, caught_up, undecided_reason } = response;
+        if self.undecided.is_empty() {
+            self.undecided = undecided_reason;
         }
-        while !self.is_full()
-            && let Some(Reverse((_, _, index, place))) = heads.pop()
-        {
-            self.reading.write(
-                &mut self.out,
-                &fetched[index].records[place],
-                decoded[index].get(place),
-            );
-            self.out.extend(self.separator);
-            self.room -= 1;
-            heads.extend(self.advance(fetched, index, place + 1));
+        let partitions: Vec<_> = records.chunk_by(|one, next| one.partition == next.partition).collect();
+        let head = |index: usize, place: usize| {
+            partitions[index].get(place).map(|it: &Record| Reverse((it.timestamp_ms, it.partition, index, place)))
+        };
+        let mut heads: BinaryHeap<_> = (0..partitions.len()).filter_map(|it| head(it, 0)).collect();
+        let merged = std::iter::from_fn(|| {
+            let Reverse((_, _, index, place)) = heads.pop()?;
+            heads.extend(head(index, place + 1));
+            Some(&partitions[index][place])
+        });
+        let mut taken: Vec<_> = merged.take(self.limit - self.count).collect();
+        let (decoded, before) = (self.reading.decode(&taken).await?, self.count);
+        for (place, record) in taken.iter().enumerate() {
+            if !self.is_full() {
+                self.reading.write(&mut self.out, record, decoded.get(place));
+                self.out.extend(self.separator);
+                self.count += 1;
+            }
         }
-    }
-
-    /// Moves a partition's cursor to its record at `place`, and returns that record's rank if there is one.
-    fn advance(
-        &mut self,
-        fetched: &[FetchedPartition],
-        index: usize,
-        place: usize,
-    ) -> Option<Reverse<(i64, i32, usize, usize)>> {
-        let FetchedPartition { partition, records, next_offset, .. } = &fetched[index];
-        let next = records.get(place);
-        self.reading
-            .cursor
-            .offsets
-            .insert(*partition, next.map_or(*next_offset, |record| record.offset));
-        next.map(|record| Reverse((record.timestamp_ms, *partition, index, place)))
+        taken.truncate(self.count - before);
+        let is_whole = taken.len() == records.len();
+        self.is_at_end = caught_up && is_whole;
+        self.reading.request.cursor = if is_whole {
+            cursor
+        } else {
+            let mut cursor = Cursor::of_response(&self.reading.request.cursor)?;
+            taken.iter().for_each(|record| reading::pass(&mut cursor, record));
+            cursor.to_string()
+        };
+        Ok(())
     }
 }

@@ -250,6 +250,10 @@ impl Reader {
     /// Moves a partition past its gap.
     pub(super) fn go_on(&mut self, name: &TopicPartition, position: Position) {
         if let Some(lane) = self.lanes.get_mut(name) {
+            if position.offset < lane.position.offset {
+                // The log may never reach its former end again.
+                (lane.first_end, lane.end) = (None, Offset::MAX);
+            }
             lane.move_to(position);
             self.wake();
         }
@@ -334,7 +338,7 @@ impl Reader {
             self.take_fetched()?;
             // Partitions are fetched by name, so this must come between a fetch and its message.
             self.look_at_topic()?;
-            let is_due = appetite.may_send && self.hands.is_ready();
+            let is_due = appetite.may_send && (!self.terms.is_stream || self.hands.is_ready());
             if !self.placed.is_empty() {
                 return Ok(Event::Placed(std::mem::take(&mut self.placed)));
             }

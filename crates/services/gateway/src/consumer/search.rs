@@ -114,7 +114,10 @@ impl Search<'_> {
             }
             Event::Gap(name, gap) => match gap.cause {
                 Cause::BeyondEnd(end) => self.page.ranges[&name].end_at(end.0, gap.error(&name, "")),
-                _ => self.reader.go_on(&name, gap.resume),
+                _ => {
+                    self.page.ranges[&name].clamp(if gap.cause == Cause::Deleted { gap.resume.offset.0 } else { 0 }, i64::MAX);
+                    self.reader.go_on(&name, gap.resume);
+                }
             },
             Event::Failed(name, error) => self.page.ranges[&name].fail(error),
             Event::Idle => {}

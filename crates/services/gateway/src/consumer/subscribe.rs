@@ -7,16 +7,15 @@
 //!  brokers ─────────── records ───────────────────────►  └────── records, notices ────────────►
 //! ```
 //!
-//! The session is one task: it handles client messages and membership changes, fetches, sends and commits. It waits for all of them
-//! at once, so records never wait for a commit or a look-up. Like FetchStream, it buffers at most one fetch and the decoded records of one
-//! batch, plus a few notices.
+//! The session is one task: it handles client messages and membership changes, steers its reader, sends and commits. It waits for all of them
+//! at once, so records never wait for a commit or a look-up.
 
+mod assigned;
 mod commits;
 mod driver;
 mod holding;
 mod membership;
 mod options;
-mod positions;
 mod session;
 mod slots;
 #[cfg(test)]
@@ -36,22 +35,20 @@ use tokio::time::timeout;
 use tonic::{Status, Streaming};
 
 use super::credit::Credit;
-use super::hands::Hands;
+use super::messages;
+use super::reader::{Reader, Terms};
 use super::stream::unreadable;
 use crate::drain::LAST_COMMIT_WAIT_MAX;
 use crate::room::Room;
 use crate::shared::{Shared, stopping_error};
-use crate::streams::{Leased, responses_of};
+use crate::streams::responses_of;
 use holding::Holding;
 use membership::Membership;
 use options::Options;
 use proto::subscribe_request::Message;
 use session::Session;
 
-/// Messages made but not yet taken by the connection: one on its way, one ready.
-const MESSAGES_WAITING_MAX: usize = 2;
-
-type Messages = mpsc::Sender<Result<Leased<Encoded<proto::SubscribeResponse>>, Status>>;
+type Messages = messages::Messages<proto::SubscribeResponse>;
 
 /// The messages of one stream. The member leaves when the stream ends, however it ends.
 pub(super) fn records(
@@ -60,7 +57,7 @@ pub(super) fn records(
     context: CallContext,
     room: Room,
 ) -> BoxStream<'static, Result<Encoded<proto::SubscribeResponse>, Status>> {
-    let (messages, stream) = mpsc::channel(MESSAGES_WAITING_MAX);
+    let (messages, stream) = mpsc::channel(messages::WAITING_MAX);
     let task = tokio::spawn(async move {
         if let Err(error) = subscribe(shared, requests, context, room, &messages).await {
             // The send fails only if the client has disconnected.
@@ -97,9 +94,10 @@ async fn subscribe(
     let holding = Holding::begin(shared.session.as_ref())?;
     let membership = Membership::start(Arc::clone(&shared), options.joining(&holding));
     let group = options.group.clone();
-    let hands = Hands::new(Arc::clone(&shared), Arc::clone(&context.caller), room);
+    let terms = Terms::new(options.form, options.isolation, options.rack.clone(), options.max_bytes);
+    let reader = Reader::new(&shared, &context.caller, room, Terms { is_paced: options.is_paced, ..terms });
     let mut session =
-        Session::new(Arc::clone(&shared), options, membership, Arc::clone(&holding), credit, hands);
+        Session::new(Arc::clone(&shared), options, membership, Arc::clone(&holding), credit, reader);
     let result = tokio::select! {
         () = messages.closed() => Ok(()),
         () = shared.stopped() => Err(stopping_error()),

@@ -16,15 +16,15 @@ use thalweg_kafka::messages::{
 use thalweg_routes::ClientRef;
 use thalweg_rpc::{CallContext, Deadline, Error};
 use thalweg_types::access::Operation::Read;
-use thalweg_types::{CoordinatorKey, ErrorCode, TopicName};
+use thalweg_types::{CoordinatorKey, ErrorCode, TopicId, TopicName, Uuid};
 
 use crate::convert::Name;
 use crate::coordinators::{ANSWER_WAIT_MAX, Call, ask, ask_as, error_of, shown, unexpected};
 use crate::shared::Shared;
 
-/// The last version in which topics go by name, which is what callers know.
-const COMMIT_VERSION: i16 = 9;
-const FETCH_VERSION: i16 = 9;
+/// Of commits and look-ups: the last version in which topics go by name, which is what most callers know.
+const BY_NAME_VERSION: i16 = 9;
+const BY_ID_VERSION: i16 = 10;
 const DELETE_VERSION: i16 = 0;
 
 /// The identity that offsets are committed with. The default is no member, for a group without members.
@@ -47,6 +47,10 @@ pub(crate) struct Position {
     pub(crate) metadata: String,
 }
 
+/// The topics that a caller means, if it knows their ids. Its offsets then never reach another topic that has got the same name.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct TopicIds(pub(crate) BTreeMap<String, TopicId>);
+
 /// The committed position of one partition.
 pub(crate) type Kept = Result<Option<Position>, Error>;
 
@@ -64,6 +68,21 @@ impl Default for Member {
     }
 }
 
+impl TopicIds {
+    fn version(&self) -> i16 {
+        if self.0.is_empty() { BY_NAME_VERSION } else { BY_ID_VERSION }
+    }
+
+    fn of(&self, name: &str) -> Uuid {
+        self.0.get(name).unwrap_or(&TopicId::ZERO).0
+    }
+
+    /// Of a topic in a response, which has either.
+    fn name(&self, name: &str, id: Uuid) -> String {
+        self.0.iter().find(|(_, known)| known.0 == id).map_or(name, |(name, _)| name).to_owned()
+    }
+}
+
 impl Position {
     pub(crate) fn at(offset: i64) -> Self {
         Self { offset, leader_epoch: -1, metadata: String::new() }
@@ -76,7 +95,18 @@ pub(crate) async fn commit(
     group: &str,
     client: ClientRef,
     member: Member,
-    mut positions: BTreeMap<Name, Position>,
+    positions: BTreeMap<Name, Position>,
+    deadline: Deadline,
+) -> Result<BTreeMap<Name, Result<(), Error>>, Error> {
+    commit_by_id(shared, group, client, member, (positions, &TopicIds::default()), deadline).await
+}
+
+pub(crate) async fn commit_by_id(
+    shared: &Shared,
+    group: &str,
+    client: ClientRef,
+    member: Member,
+    (mut positions, ids): (BTreeMap<Name, Position>, &TopicIds),
     deadline: Deadline,
 ) -> Result<BTreeMap<Name, Result<(), Error>>, Error> {
     let rights = shared.authorizer.admit(&client.caller)?;
@@ -87,7 +117,7 @@ pub(crate) async fn commit(
         checked.map_err(|refusal| results.insert(name.clone(), Err(refusal.into()))).is_ok()
     });
     if !positions.is_empty() {
-        results.extend(send_commit(shared, group, client, member, positions, deadline).await?);
+        results.extend(send_commit(shared, group, client, member, (positions, ids), deadline).await?);
     }
     Ok(results)
 }
@@ -98,24 +128,26 @@ async fn send_commit(
     group: &str,
     client: ClientRef,
     member: Member,
-    positions: BTreeMap<Name, Position>,
+    (positions, ids): (BTreeMap<Name, Position>, &TopicIds),
     deadline: Deadline,
 ) -> Result<BTreeMap<Name, Result<(), Error>>, Error> {
     let names: Vec<Name> = positions.keys().cloned().collect();
-    let request = commit_request(group, member, positions);
+    let mut request = commit_request(group, member, positions);
+    request.topics.iter_mut().for_each(|topic| topic.topic_id = ids.of(topic.name.as_str()));
     let call = Call {
         key: CoordinatorKey::Group(group),
         client,
         request: request.into(),
-        version: COMMIT_VERSION,
+        version: ids.version(),
     };
     let wait_max = ANSWER_WAIT_MAX.min(deadline.remaining());
     let answer = ask_as(shared, call, wait_max).await?;
     let Response::OffsetCommit(response) = answer.response else { return Err(unexpected()) };
     let mut told: BTreeMap<Name, i16> = BTreeMap::new();
     for topic in response.topics {
+        let name = ids.name(topic.name.as_str(), topic.topic_id);
         for partition in topic.partitions {
-            told.insert((topic.name.to_string(), partition.partition_index), partition.error_code);
+            told.insert((name.clone(), partition.partition_index), partition.error_code);
         }
     }
     let result_of = |name: Name| {
@@ -176,7 +208,7 @@ pub(crate) async fn committed(
     require_stable: bool,
     context: &CallContext,
 ) -> Result<BTreeMap<Name, Kept>, Error> {
-    Ok(starts(shared, group, names, require_stable, context).await?.kept)
+    Ok(starts(shared, group, names, &TopicIds::default(), require_stable, context).await?.kept)
 }
 
 /// Like [`committed`], with the added partitions.
@@ -184,6 +216,7 @@ pub(crate) async fn starts(
     shared: &Shared,
     group: &str,
     names: Option<Vec<Name>>,
+    ids: &TopicIds,
     require_stable: bool,
     context: &CallContext,
 ) -> Result<Starts, Error> {
@@ -191,14 +224,14 @@ pub(crate) async fn starts(
         groups: vec![OffsetFetchRequestGroup {
             group_id: group.into(),
             member_epoch: added::ASKING_EPOCH.0,
-            topics: names.clone().map(fetch_topics),
+            topics: names.clone().map(|names| fetch_topics(names, ids)),
             ..Default::default()
         }],
         require_stable,
         ..Default::default()
     };
     let response =
-        ask(shared, CoordinatorKey::Group(group), request, FETCH_VERSION, context).await?.response;
+        ask(shared, CoordinatorKey::Group(group), request, ids.version(), context).await?.response;
     let Response::OffsetFetch(mut response) = response else { return Err(unexpected()) };
     let Some(answer) = response.groups.pop() else { return Err(unexpected()) };
     if let Some(error) = error_of(answer.error_code, None, &format!("offsets of group {group:?}")) {
@@ -211,8 +244,9 @@ pub(crate) async fn starts(
         names.into_iter().flatten().map(|name| (name, Ok(None))).collect();
     let mut added = BTreeSet::new();
     for topic in answer.topics {
+        let topic_name = ids.name(topic.name.as_str(), topic.topic_id);
         for partition in topic.partitions {
-            let name = (topic.name.to_string(), partition.partition_index);
+            let name = (topic_name.clone(), partition.partition_index);
             if partition.committed_leader_epoch == added::MARK.0 {
                 added.insert(name);
                 continue;
@@ -235,13 +269,13 @@ pub(crate) async fn starts(
     Ok(Starts { kept, added })
 }
 
-fn fetch_topics(names: Vec<Name>) -> Vec<OffsetFetchRequestTopics> {
+fn fetch_topics(names: Vec<Name>, ids: &TopicIds) -> Vec<OffsetFetchRequestTopics> {
     super::by_topic(names)
         .into_iter()
         .map(|list| OffsetFetchRequestTopics {
+            topic_id: ids.of(&list.topic),
             name: list.topic.into(),
             partition_indexes: list.partitions,
-            ..Default::default()
         })
         .collect()
 }

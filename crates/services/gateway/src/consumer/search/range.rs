@@ -213,7 +213,7 @@ impl Range {
     }
 
     /// Offsets outside `start..end` do not exist, so they do not count as searched either.
-    fn clamp(&mut self, start: i64, end: i64) {
+    pub(super) fn clamp(&mut self, start: i64, end: i64) {
         let start = start.clamp(self.left.start, self.left.end);
         let end = end.clamp(start, self.left.end);
         self.asked.start += start - self.left.start;

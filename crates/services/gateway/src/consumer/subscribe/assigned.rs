@@ -1,196 +1,111 @@
-//! Finds the starting offset of newly assigned partitions, and a new offset for partitions whose position is out of range.
-//!
-//! Meanwhile the session keeps delivering its other partitions, so a partition without a leader delays only itself.
+//! Asks the coordinator where newly assigned partitions start. Meanwhile the session keeps delivering its other partitions.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::BoxStream;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use thalweg_routes::{OffsetQuery, is_about_leader};
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use thalweg_routes::{OffsetQuery, Position};
 use thalweg_rpc::{CallContext, Deadline, Error};
-use thalweg_types::ErrorCode;
-use tokio::time::{Instant, sleep_until};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use tokio::time::{Instant, sleep};
 
 use super::options::{Options, Reset};
+use crate::consumer::reader::{Lane, Start};
 use crate::convert;
 use crate::convert::Name;
-use crate::groups::offsets;
-use crate::groups::offsets::{Kept, Starts};
+use crate::groups::offsets::{self, Starts, TopicIds};
 use crate::shared::Shared;
 
-/// Pause before failed lookups are retried.
+/// Pause before the coordinator is asked again.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Partitions whose ends are asked for at the same time. Brokers answer at once, but those without a leader keep their place for seconds.
-const LOOKS_IN_FLIGHT_MAX: usize = 256;
-/// Most positions returned at a time.
-const FOUND_MAX: usize = 1_000;
 const COMMITTED_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// A position to read from.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Found {
-    pub(super) name: Name,
-    pub(super) offset: i64,
-    /// Whether the offset is the end of the log. The end moves, so a later lookup would find a different offset.
-    pub(super) is_end: bool,
-}
-
-type Looks = BoxStream<'static, Vec<Result<Found, Error>>>;
-
-pub(super) struct Search {
+pub(super) struct Assigned {
     shared: Arc<Shared>,
     options: Arc<Options>,
-    /// Newly assigned partitions. They start at the committed offset, or else where the client's reset policy says. In an added
-    /// partition, the latest offset is the first one.
-    assigned: BTreeSet<Name>,
-    /// Partitions whose position is out of range. Only the client's reset policy applies to them, not the committed offset.
-    astray: BTreeSet<Name>,
-    looks: Option<Looks>,
-    /// The earliest time for the next lookup.
-    look_at: Instant,
+    /// Each with where it starts if it has no committed offset.
+    waiting: BTreeMap<Name, Reset>,
+    asking: Option<BoxFuture<'static, Result<(Starts, TopicIds), Error>>>,
+    pause: Duration,
 }
 
-impl Search {
+impl Assigned {
     pub(super) fn new(shared: Arc<Shared>, options: Arc<Options>) -> Self {
-        Self {
-            shared,
-            options,
-            assigned: BTreeSet::new(),
-            astray: BTreeSet::new(),
-            looks: None,
-            look_at: Instant::now(),
+        Self { shared, options, waiting: BTreeMap::new(), asking: None, pause: Duration::ZERO }
+    }
+
+    pub(super) fn add(&mut self, names: impl IntoIterator<Item = Name>, reset: Reset) {
+        self.waiting.extend(names.into_iter().map(|name| (name, reset)));
+        // An answer from before a partition was lost and assigned again would be outdated.
+        (self.asking, self.pause) = (None, Duration::ZERO);
+    }
+
+    pub(super) fn retain(&mut self, is_kept: impl Fn(&Name) -> bool) {
+        self.waiting.retain(|name, _| is_kept(name));
+    }
+
+    /// Waits for the next partitions to read. Never resolves while none waits. The future may be dropped.
+    pub(super) async fn next(&mut self) -> Result<Vec<(TopicPartition, Lane)>, Error> {
+        while !self.waiting.is_empty() {
+            let asking = self.asking.take().unwrap_or_else(|| self.ask());
+            let answer = self.asking.insert(asking).await;
+            (self.asking, self.pause) = (None, PAUSE);
+            let lanes = match answer {
+                Ok((starts, ids)) => self.take(starts, &ids)?,
+                Err(error) if passes(&error) => continue,
+                Err(error) => return Err(error),
+            };
+            if !lanes.is_empty() {
+                return Ok(lanes);
+            }
         }
+        std::future::pending().await
     }
 
-    /// Looks for the beginnings of new partitions.
-    pub(super) fn begin(&mut self, names: BTreeSet<Name>) {
-        self.assigned.extend(names);
-        self.start_over();
-    }
-
-    /// Looks for another position, because the partition's current one is out of range.
-    pub(super) fn replace(&mut self, name: Name) {
-        self.astray.insert(name);
-        self.start_over();
-    }
-
-    /// Drops the lookups in progress: a result from before a partition was lost and assigned again would be outdated.
-    fn start_over(&mut self) {
-        (self.looks, self.look_at) = (None, Instant::now());
-    }
-
-    pub(super) fn is_replacing(&self, name: &Name) -> bool {
-        self.astray.contains(name)
-    }
-
-    /// Stops looking for a replacement, because the client has chosen a position itself.
-    pub(super) fn keep(&mut self, name: &Name) {
-        self.astray.remove(name);
-    }
-
-    /// Stops looking for the partition's position. Returns whether it was being looked for.
-    pub(super) fn forget(&mut self, name: &Name) -> bool {
-        self.assigned.remove(name) || self.astray.remove(name)
-    }
-
-    pub(super) fn clear(&mut self) {
-        self.assigned.clear();
-        self.astray.clear();
-    }
-
-    /// Waits for the next positions. Never resolves while none is needed. The future may be dropped at any time.
-    pub(super) async fn found(&mut self) -> Result<Vec<Found>, Error> {
-        if self.assigned.is_empty() && self.astray.is_empty() {
-            return std::future::pending().await;
+    fn ask(&self) -> BoxFuture<'static, Result<(Starts, TopicIds), Error>> {
+        let (shared, options, pause) = (Arc::clone(&self.shared), Arc::clone(&self.options), self.pause);
+        let mut names: Vec<Name> = self.waiting.keys().cloned().collect();
+        async move {
+            if !pause.is_zero() {
+                sleep(pause).await;
+            }
+            // A topic that stays deleted is taken from the member by the coordinator.
+            let (image, mut ids) = (shared.feed.image(), TopicIds::default());
+            names.retain(|(topic, _)| image.topic(topic).map(|it| ids.0.insert(topic.clone(), it.id)).is_some());
+            if names.is_empty() {
+                return Ok((Starts::default(), ids));
+            }
+            let deadline = Deadline::at(Instant::now() + COMMITTED_WAIT_MAX);
+            let context = CallContext::new(Arc::clone(&options.client.caller), deadline);
+            // The previous owner's transaction may be about to commit a later offset: such a partition is asked for again.
+            Ok((offsets::starts(&shared, &options.group, Some(names), &ids, true, &context).await?, ids))
         }
-        loop {
-            let looks = match &mut self.looks {
-                Some(looks) => looks,
-                None => {
-                    sleep_until(self.look_at).await;
-                    let looks = self.look();
-                    self.looks.insert(looks)
+        .boxed()
+    }
+
+    fn take(&mut self, Starts { kept, added }: Starts, ids: &TopicIds) -> Result<Vec<(TopicPartition, Lane)>, Error> {
+        let mut lanes = Vec::new();
+        for (name, kept) in kept.into_iter().filter(|(_, kept)| !kept.as_ref().is_err_and(passes)) {
+            let Some(reset) = self.waiting.remove(&name) else { continue };
+            let start = match (kept?, reset) {
+                // Nobody has noted how far tombstones were erased when the group began.
+                (Some(it), _) => {
+                    Start::At(Position { offset: Offset(it.offset), epoch: LeaderEpoch(it.leader_epoch), erased_to: Offset::ZERO })
                 }
+                (None, Reset::Latest) if !added.contains(&name) => Start::Query(OffsetQuery::Latest),
+                (None, Reset::Earliest | Reset::Latest) => Start::Query(OffsetQuery::Earliest),
+                (None, Reset::Refuse) => return Err(self.options.refusal(format_args!("{}-{}", name.0, name.1))),
             };
-            let Some(answers) = looks.next().await else {
-                (self.looks, self.look_at) = (None, Instant::now() + PAUSE);
-                continue;
-            };
-            let mut found = Vec::new();
-            for answer in answers {
-                match answer {
-                    Ok(one) if self.forget(&one.name) => found.push(one),
-                    Ok(_) => {}
-                    // A topic that is deleted is taken from the member by the coordinator.
-                    Err(error) if error.retriable || is_about_leader(&error) => {}
-                    Err(error) => return Err(error),
-                }
-            }
-            if !found.is_empty() {
-                return Ok(found);
-            }
+            let lane = Lane::new(ids.0.get(&name.0).copied(), start, usize::MAX);
+            let (topic, partition) = (convert::topic_name(&name.0)?, convert::partition(name.1)?);
+            lanes.push((TopicPartition { topic, partition }, lane));
         }
-    }
-
-    /// Starts one lookup for every partition that needs a position.
-    fn look(&self) -> Looks {
-        let (shared, options) = (Arc::clone(&self.shared), Arc::clone(&self.options));
-        let assigned: Vec<Name> = self.assigned.iter().cloned().collect();
-        let astray: Vec<Name> = self.astray.iter().cloned().collect();
-        let looks = async move {
-            let mut starts = Starts::default();
-            if !assigned.is_empty() {
-                let deadline = Deadline::at(Instant::now() + COMMITTED_WAIT_MAX);
-                let context = CallContext::new(Arc::clone(&options.client.caller), deadline);
-                let wanted = Some(assigned);
-                // The previous owner's transaction may be about to commit a later offset: such a partition is looked for again.
-                starts = offsets::starts(&shared, &options.group, wanted, true, &context).await?;
-            }
-            let Starts { mut kept, added } = starts;
-            kept.extend(astray.into_iter().map(|name| (name, Ok(None))));
-            let look = move |(name, kept)| {
-                let (shared, options) = (Arc::clone(&shared), Arc::clone(&options));
-                let reset = match options.reset {
-                    Reset::Latest if added.contains(&name) => Reset::Earliest,
-                    reset => reset,
-                };
-                async move { find(&shared, &options, name, kept, reset).await }
-            };
-            Ok::<_, Error>(stream::iter(kept).map(look).buffer_unordered(LOOKS_IN_FLIGHT_MAX))
-        };
-        stream::once(looks).try_flatten().ready_chunks(FOUND_MAX).boxed()
+        Ok(lanes)
     }
 }
 
-/// The committed offset, or the end of the log that `reset` names.
-async fn find(
-    shared: &Shared,
-    options: &Options,
-    name: Name,
-    kept: Kept,
-    reset: Reset,
-) -> Result<Found, Error> {
-    if let Some(position) = kept? {
-        return Ok(Found { name, offset: position.offset, is_end: false });
-    }
-    let at = match reset {
-        Reset::Earliest => OffsetQuery::Earliest,
-        Reset::Latest => OffsetQuery::Latest,
-        Reset::Refuse => {
-            let (topic, partition) = name;
-            let message = format!(
-                "group {:?} has no valid offset for {topic}-{partition}, and offset_reset is \
-                 OFFSET_RESET_NONE",
-                convert::shown(&options.group)
-            );
-            return Err(Error::new(ErrorCode::OffsetOutOfRange, message).not_applied());
-        }
-    };
-    let (topic, partition) = (convert::topic_name(&name.0)?, convert::partition(name.1)?);
-    // With read_committed the end is the last stable offset, so a transaction that is open now will be read whole.
-    let listed = shared.broker.list_offset(topic, partition, at, options.isolation).await?;
-    let offset = listed.map_or(0, |listed| listed.offset.0);
-    Ok(Found { name, offset, is_end: reset == Reset::Latest })
+fn passes(error: &Error) -> bool {
+    error.retriable || error.code == ErrorCode::RequestTimedOut
 }

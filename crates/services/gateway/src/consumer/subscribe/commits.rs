@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::options::Options;
 use super::slots::Slots;
 use crate::convert::Name;
-use crate::groups::offsets::{self, Member, Position};
+use crate::groups::offsets::{self, Member, Position, TopicIds};
 use crate::shared::Shared;
 
 const COMMIT_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -37,7 +37,7 @@ impl Commit {
         shared: Arc<Shared>,
         options: Arc<Options>,
         member: Member,
-        positions: BTreeMap<Name, Position>,
+        (positions, ids): (BTreeMap<Name, Position>, TopicIds),
     ) -> Self {
         let asked = positions.clone();
         let results = Box::pin(async move {
@@ -47,7 +47,7 @@ impl Commit {
             let deadline = Deadline::at(Instant::now() + COMMIT_WAIT_MAX);
             let (group, client) = (&options.group, options.client.clone());
             let names: Vec<_> = asked.keys().cloned().collect();
-            match offsets::commit(&shared, group, client, member, asked, deadline).await {
+            match offsets::commit_by_id(&shared, group, client, member, (asked, &ids), deadline).await {
                 Err(error) if passes(&error) => {
                     Ok(names.into_iter().map(|name| (name, Err(error.clone()))).collect())
                 }

@@ -16,7 +16,7 @@ use thalweg_types::{Caller, ErrorCode, IsolationLevel, MemberId};
 
 use super::holding::Holding;
 use super::membership::Joining;
-use crate::consumer::fetch;
+use crate::consumer::{fetch, messages};
 use crate::convert;
 use crate::decode::Form;
 use crate::groups::group_id;
@@ -27,7 +27,6 @@ pub(super) const PACED_RECORDS_MAX: usize = 10_000;
 const TOPICS_MAX: usize = 1_000;
 /// Longest pattern, assignor, client, instance and member id.
 const TEXT_BYTES_MAX: usize = 4_096;
-const MESSAGE_BYTES_DEFAULT: u32 = 1024 * 1024;
 const COMMIT_INTERVAL_MS: (u32, u32) = (5_000, 600_000);
 const REVOCATION_WAIT_MS: (u32, u32) = (10_000, 120_000);
 const IDLE_WAIT_MS: (u32, u32) = (300_000, 86_400_000);
@@ -101,7 +100,7 @@ impl Options {
         let pattern = pattern.as_deref().filter(|_| is_classic).map(compiled).transpose()?;
         let client_id = text("client_id", start.client_id)?;
         let client_id = client_id.unwrap_or_else(|| CLIENT_ID_DEFAULT.to_owned());
-        let max_bytes = fetch::bytes_or("max_bytes", start.max_bytes, MESSAGE_BYTES_DEFAULT)?;
+        let max_bytes = fetch::bytes_or("max_bytes", start.max_bytes, messages::BYTES_DEFAULT)?;
         let host = caller.peer.map(|peer| peer.ip().to_string()).unwrap_or_default();
         terms.instance = text("instance_id", start.instance_id)?.map(Into::into);
         let form = Form::from_wire(start.format)?;
@@ -160,6 +159,13 @@ impl Options {
                 "the topic must be named, unless the stream subscribes to exactly one",
             )),
         }
+    }
+
+    /// The error of [`Reset::Refuse`].
+    pub(super) fn refusal(&self, what: impl std::fmt::Display) -> Error {
+        let group = convert::shown(&self.group);
+        let message = format!("offset_reset is OFFSET_RESET_NONE, and group {group:?} has no valid offset for {what}");
+        Error::new(ErrorCode::OffsetOutOfRange, message).not_applied()
     }
 
     /// Topics that match the pattern are checked when they are assigned.
@@ -262,8 +268,8 @@ fn millis(duration: Duration) -> u64 {
 
 fn reset(value: i32) -> Result<Reset, Error> {
     match proto::OffsetReset::try_from(value) {
-        Ok(proto::OffsetReset::Unspecified | proto::OffsetReset::Latest) => Ok(Reset::Latest),
-        Ok(proto::OffsetReset::Earliest) => Ok(Reset::Earliest),
+        Ok(proto::OffsetReset::Unspecified | proto::OffsetReset::Earliest) => Ok(Reset::Earliest),
+        Ok(proto::OffsetReset::Latest) => Ok(Reset::Latest),
         Ok(proto::OffsetReset::None) => Ok(Reset::Refuse),
         Err(_) => Err(Error::invalid_request(format!("invalid value {value} for offset_reset"))),
     }

@@ -1,60 +1,51 @@
-//! The main loop of a Subscribe stream: handles client messages and membership changes, fetches and sends records, and commits offsets.
+//! The main loop of a Subscribe stream: handles client messages and membership changes, sends records, and commits offsets.
 
 mod acknowledging;
 mod committing;
+mod reading;
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use futures_util::{Stream, TryStreamExt as _};
 use thalweg_access::Rights;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::stubs::Encoded;
-use thalweg_routes::{Bounds, FetchCall, FetchPartition, Resting, Wanted, is_about_leader};
 use thalweg_rpc::Error;
+use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation::Read;
-use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
 use super::Messages;
+use super::assigned::Assigned;
 use super::commits::Commit;
 use super::holding::Holding;
 use super::membership::{Change, Membership};
 use super::options::{Options, PACED_RECORDS_MAX};
-use super::positions::{Found, Search};
 use super::slots::Slots;
 use crate::consumer::credit::Credit;
-use crate::consumer::fetched::{InHand, subscribed};
-use crate::consumer::hands::{Brought, Hands};
+use crate::consumer::fetch;
+use crate::consumer::reader::{Appetite, Reader, or_never};
 use crate::consumer::stream::unreadable;
-use crate::consumer::{fetch, reading};
 use crate::convert;
 use crate::convert::Name;
 use crate::drain::Draining;
 use crate::pace::Pace;
 use crate::shared::{Shared, stopping_error};
-use crate::streams::Leased;
 use acknowledging::Patience;
 use committing::Revocation;
 use proto::subscribe_request::Message as Asked;
 use proto::subscribe_response::Message as Told;
+use reading::Detour;
 
-/// Wait for records that are not there yet, in one fetch. Whatever makes another partition readable must therefore drop the fetch.
-const FETCH_WAIT: Duration = Duration::from_secs(30);
-/// Pause when brokers only say that they cannot answer now.
-const FETCH_PAUSE: Duration = Duration::from_millis(100);
 /// How often records that may not be sent yet ([`Holding`]) are tried again.
 const DOUBT_PAUSE: Duration = Duration::from_millis(10);
 
 /// Most notices queued for a client. A client that leaves this many is not reading at all.
 const NOTICES_MAX: usize = 256;
-
-/// It gives `None` if it was interrupted.
-type Fetching = BoxFuture<'static, Option<(Vec<FetchPartition>, Brought)>>;
 
 pub(super) struct Session {
     shared: Arc<Shared>,
@@ -63,7 +54,7 @@ pub(super) struct Session {
     holding: Arc<Holding>,
     /// The member's epoch as the client knows it; `None` while it is not in the group.
     told_epoch: Option<i32>,
-    search: Search,
+    assigned: Assigned,
     slots: Slots,
     credit: Credit,
     pace: Option<Pace>,
@@ -71,15 +62,10 @@ pub(super) struct Session {
     ending: Option<Result<(), Error>>,
     /// The named topics that did not exist at the last look.
     missing: Vec<String>,
-    fetching: Option<Fetching>,
-    resting: Resting<Name>,
-    /// Where those partitions rest. After a seek, a partition is fetched at once.
-    rests_at: HashMap<Name, Offset>,
-    /// The earliest time for the next fetch.
-    fetch_at: Instant,
-    /// Lets another partition be the first to be filled each time.
-    turn: usize,
-    hands: Hands,
+    reader: Reader,
+    /// The slots want other records than the reader has been told.
+    must_steer: bool,
+    detours: BTreeMap<Name, Detour>,
     /// Each with the number of times that it is to be sent.
     notices: VecDeque<(Told, usize)>,
     /// New partitions that start at the log's end. The client is told of them after the first attempt to commit that.
@@ -101,7 +87,7 @@ impl Session {
         membership: Membership,
         holding: Arc<Holding>,
         mut credit: Credit,
-        hands: Hands,
+        reader: Reader,
     ) -> Self {
         let now = Instant::now();
         if options.is_paced {
@@ -109,7 +95,7 @@ impl Session {
         }
         let options = Arc::new(options);
         Self {
-            search: Search::new(Arc::clone(&shared), Arc::clone(&options)),
+            assigned: Assigned::new(Arc::clone(&shared), Arc::clone(&options)),
             shared,
             commit_at: now + options.commit_interval,
             pace: options.is_paced.then(Pace::default),
@@ -121,12 +107,9 @@ impl Session {
             slots: Slots::default(),
             credit,
             missing: Vec::new(),
-            fetching: None,
-            resting: Resting::default(),
-            rests_at: HashMap::new(),
-            fetch_at: now,
-            turn: 0,
-            hands,
+            reader,
+            must_steer: false,
+            detours: BTreeMap::new(),
             notices: VecDeque::new(),
             untold: BTreeMap::new(),
             revocation: None,
@@ -155,19 +138,13 @@ impl Session {
             if let Some(ending) = self.ending.take_if(|_| !self.slots.is_waiting()) {
                 return ending;
             }
-            let waived_at = self.credit.waived_at();
-            let has_records =
-                !self.hands.list.is_empty() && self.credit.left_bytes() > 0 && self.room() > 0;
-            let is_in_doubt = has_records && !self.holding.may_send();
-            let is_ready = has_records && !is_in_doubt && self.hands.is_ready();
-            // The slots still have the offsets of what is given back.
-            if !self.hands.shed(is_ready && messages.capacity() > 0).is_empty() && is_in_doubt {
-                self.fetch_at = Instant::now() + FETCH_PAUSE;
-            }
-            self.start_fetch();
+            self.steer();
+            let (waived_at, bytes) = (self.credit.waived_at(), self.credit.left_bytes());
+            let is_wanted = bytes > 0 && self.room() > 0;
+            let is_in_doubt = is_wanted && self.reader.has_records() && !self.holding.may_send();
+            let has_place = messages.capacity() > 0;
+            let appetite = Appetite { bytes, may_send: is_wanted && !is_in_doubt && has_place };
             let wake_at = self.wake_at(is_in_doubt, waived_at);
-            let is_due = has_records && !is_in_doubt && !self.hands.list.is_empty();
-            let has_words = !self.notices.is_empty() || (is_due && is_ready);
             tokio::select! {
                 biased;
                 () = &mut drain_begun, if self.ending.is_none() => self.ending = Some(Err(stopping_error())),
@@ -181,7 +158,7 @@ impl Session {
                         self.tell_member()?;
                     }
                 },
-                found = self.search.found() => self.begin(found?)?,
+                lanes = self.assigned.next() => self.reader.add(lanes?.into_iter())?,
                 results = or_never(self.commit.as_mut().map(|commit| &mut commit.results)) => {
                     self.end_commit(results)?;
                 }
@@ -189,21 +166,15 @@ impl Session {
                     Some(request) => self.hear(request)?,
                     None => return Ok(()),
                 },
-                permit = messages.reserve(), if has_words => {
+                permit = messages.reserve(), if !has_place || !self.notices.is_empty() => {
                     // Fails when the client is gone.
                     let Ok(permit) = permit else { return Ok(()) };
-                    if let Some(told) = self.next_words().await? {
-                        permit.send(Ok(told));
+                    if let Some(notice) = self.next_notice() {
+                        permit.send(Ok((notice, None)));
                     }
                 },
-                () = self.hands.room.ready(), if is_due && !is_ready => {}
-                fetched = or_never(self.fetching.as_mut()) => {
-                    self.fetching = None;
-                    if let Some((asked, brought)) = fetched {
-                        self.take(asked, brought)?;
-                    }
-                }
-                () = sleep_until(wake_at) => {}
+                event = self.reader.next(appetite) => self.take(event?, messages).await?,
+                () = or_never(wake_at.map(sleep_until)) => {}
             }
         }
     }
@@ -239,19 +210,17 @@ impl Session {
         self.miss_acknowledgements(now)
     }
 
-    fn wake_at(&self, is_in_doubt: bool, waived_at: Option<Instant>) -> Instant {
+    fn wake_at(&self, is_in_doubt: bool, waived_at: Option<Instant>) -> Option<Instant> {
         let idle_at = self.heard_at + self.options.idle_wait;
         let wakes = [
             self.commit.is_none().then_some(self.commit_at),
-            self.hands.kept_until(),
             waived_at,
             is_in_doubt.then(|| Instant::now() + DOUBT_PAUSE),
             self.revocation.as_ref().and_then(Revocation::acknowledgements_until),
             self.slots.is_waiting().then_some(idle_at),
             self.patience.until(),
-            (self.fetch_at > Instant::now()).then_some(self.fetch_at),
         ];
-        wakes.into_iter().flatten().min().unwrap_or_else(|| Instant::now() + FETCH_WAIT)
+        wakes.into_iter().flatten().min()
     }
 
     // ------------------------------------------------------------------- Client
@@ -271,9 +240,8 @@ impl Session {
             Some(Asked::Seek(positions)) => {
                 for (name, offset) in self.positions(positions)? {
                     self.slots.seek(&name, offset);
-                    self.search.keep(&name);
                 }
-                self.fetching = None;
+                self.must_steer = true;
                 Ok(())
             }
             Some(Asked::Commit(_)) if self.options.transactional_commits => {
@@ -309,8 +277,25 @@ impl Session {
         for one in refs.partitions {
             self.slots.pause(&self.options.name(one.topic, one.partition)?, is_paused);
         }
-        self.fetching = None;
+        self.must_steer = true;
         Ok(())
+    }
+
+    /// Warnings that wait for the client are joined, because a log's change may concern thousands of partitions.
+    fn warn(&mut self, message: String) -> Result<(), Error> {
+        if let Some((Told::Warning(earlier), _)) = self.notices.back_mut() {
+            earlier.message.extend(["\n", &message]);
+            return Ok(());
+        }
+        self.tell(Told::Warning(proto::SubscribeWarning { message }))
+    }
+
+    fn next_notice(&mut self) -> Option<Encoded<proto::SubscribeResponse>> {
+        let (notice, count) = self.notices.pop_front()?;
+        if count > 1 {
+            self.notices.push_front((notice.clone(), count - 1));
+        }
+        Some(Encoded::of(&proto::SubscribeResponse { message: Some(notice) }))
     }
 
     fn tell(&mut self, told: Told) -> Result<(), Error> {
@@ -360,17 +345,16 @@ impl Session {
             Change::Assigned(names) => {
                 let rights = self.rights()?;
                 names.iter().try_for_each(|(topic, _)| rights.check(Read.on_topic(topic)))?;
-                self.search.begin(names);
+                self.assigned.add(names, self.options.reset);
                 Ok(())
             }
             Change::Revoke(number, names) => {
-                for name in &names {
-                    self.search.forget(name);
-                }
+                let unplaced: BTreeSet<_> = names.iter().filter(|name| !self.slots.has(name)).collect();
+                self.drop_partitions(|name| unplaced.contains(name));
                 self.tell_untold(|_| true)?;
                 self.slots.revoke(&names);
                 self.revocation = Some(Revocation::new(number, self.options.revocation_wait));
-                self.fetching = None;
+                self.must_steer = true;
                 // Partitions whose position was still being looked up are left out: the client never learnt of their assignment.
                 let partitions = refs(self.slots.revoking());
                 self.tell(Told::Revoking(proto::PartitionsRevoking { partitions }))
@@ -378,34 +362,13 @@ impl Session {
             Change::Lost(member) => {
                 self.tell_untold(|_| true)?;
                 (self.membership.member, self.told_epoch) = (member, None);
-                (self.revocation, self.fetching) = (None, None);
-                self.hands.list.clear();
-                self.search.clear();
+                self.revocation = None;
+                self.drop_partitions(|_| true);
                 let names = self.slots.clear();
                 self.tell(Told::Gone(proto::PartitionsGone { partitions: refs(names) }))
             }
             Change::Failed(error) => Err(error),
         }
-    }
-
-    /// Starts or resumes reading at the positions that were found.
-    fn begin(&mut self, found: Vec<Found>) -> Result<(), Error> {
-        let mut positions = Vec::new();
-        for one in found {
-            if let Some(commit) = &mut self.commit {
-                commit.positions.remove(&one.name);
-            }
-            match (self.slots.place(&one), one.is_end) {
-                (false, _) => {}
-                (true, true) => drop(self.untold.insert(one.name, one.offset)),
-                (true, false) => positions.push((one.name, one.offset)),
-            }
-        }
-        self.fetching = None;
-        if self.slots.is_held_up() {
-            self.commit_at = Instant::now();
-        }
-        self.tell_assigned(positions)
     }
 
     fn tell_untold(&mut self, is_meant: impl Fn(&Name) -> bool) -> Result<(), Error> {
@@ -422,187 +385,6 @@ impl Session {
             |((topic, partition), offset)| proto::PartitionPosition { topic, partition, offset };
         let partitions = positions.into_iter().map(one).collect();
         self.tell(Told::Assigned(proto::PartitionsAssigned { partitions }))
-    }
-
-    // ------------------------------------------------------------------- Records
-
-    fn start_fetch(&mut self) {
-        let is_wanted = self.fetching.is_none()
-            && self.hands.list.is_empty()
-            && (self.hands.may_read_ahead() || self.room() > 0)
-            && self.credit.left_bytes() > 0
-            && Instant::now() >= self.fetch_at;
-        if !is_wanted {
-            return;
-        }
-        let mut max_bytes =
-            self.hands.stream_bytes(self.options.max_bytes).min(self.credit.left_bytes());
-        if self.pace.is_some() {
-            max_bytes = max_bytes.min(self.hands.read_ahead_bytes());
-        }
-        for name in self.resting.take_due() {
-            self.rests_at.remove(&name);
-        }
-        let is_awake = |(name, offset): &(&Name, Offset)| self.rests_at.get(*name) != Some(offset);
-        let readable = self.slots.readable().filter(is_awake);
-        let readable = readable.filter(|(name, _)| !self.search.is_replacing(name));
-        let readable = readable.filter_map(|((topic, partition), offset)| {
-            Some(FetchPartition {
-                topic: convert::topic_name(topic).ok()?,
-                partition: convert::partition(*partition).ok()?,
-                wanted: Wanted { offset, max_bytes, reader_epoch: LeaderEpoch::NONE },
-            })
-        });
-        let mut partitions: Vec<_> = readable.collect();
-        if partitions.is_empty() {
-            // Without a fetch, nothing would notice the end of a rest.
-            if !self.resting.take_all().is_empty() {
-                self.rests_at.clear();
-                self.start_fetch();
-            }
-            return;
-        }
-        let first = self.turn % partitions.len();
-        partitions.rotate_left(first);
-        self.turn = self.turn.wrapping_add(1);
-        let call = FetchCall {
-            partitions: partitions.clone(),
-            bounds: Bounds {
-                min_bytes: 1,
-                max_bytes,
-                max_wait: self.resting.max_wait(self.shared.ticks.stretch(FETCH_WAIT)),
-                isolation: self.options.isolation,
-            },
-            rack: self.options.rack.clone(),
-        };
-        let (fetch, interruption) = (self.hands.fetch(call, true), self.resting.interruption());
-        self.fetching = Some(Box::pin(async {
-            tokio::select! {
-                biased;
-                brought = fetch => Some((partitions, brought)),
-                () = interruption => None,
-            }
-        }));
-    }
-
-    fn take(&mut self, asked: Vec<FetchPartition>, brought: Brought) -> Result<(), Error> {
-        let fetched = match self.hands.accept(brought) {
-            Ok(fetched) => fetched,
-            Err(error) if error.retriable => {
-                self.fetch_at = Instant::now() + FETCH_PAUSE;
-                return Ok(());
-            }
-            Err(error) => return Err(error),
-        };
-        self.resting.note(&fetched, 1);
-        for (asked, fetched) in asked.into_iter().zip(fetched) {
-            let name = (asked.topic.to_string(), asked.partition.0);
-            if !self.slots.wants(&name, asked.wanted.offset) {
-                continue;
-            }
-            match &fetched.result {
-                Ok(_) if fetch::size_bytes(&fetched) == 0 => {
-                    if self.resting.add(name.clone(), &fetched).is_ok() {
-                        self.rests_at.insert(name, asked.wanted.offset);
-                    }
-                }
-                Ok(_) => {
-                    self.hands.list.push_back(InHand::new(asked, fetched, self.options.form));
-                }
-                Err(error) if error.code == ErrorCode::OffsetOutOfRange => {
-                    self.search.replace(name);
-                }
-                // A topic that is deleted is taken from the member by the coordinator.
-                Err(error)
-                    if is_about_leader(error)
-                        || error.code == ErrorCode::UnknownTopicOrPartition =>
-                {
-                    self.fetch_at = Instant::now() + FETCH_PAUSE;
-                }
-                Err(error) => return Err(error.clone()),
-            }
-        }
-        Ok(())
-    }
-
-    /// The next message for the client: a notice, or records. `None` if the fetched data has no records that are still wanted.
-    async fn next_words(
-        &mut self,
-    ) -> Result<Option<Leased<Encoded<proto::SubscribeResponse>>>, Error> {
-        if let Some((notice, count)) = self.notices.pop_front() {
-            if count > 1 {
-                self.notices.push_front((notice.clone(), count - 1));
-            }
-            return Ok(Some((
-                Encoded::of(&proto::SubscribeResponse { message: Some(notice) }),
-                None,
-            )));
-        }
-        let Some(mut lease) = self.hands.lease(self.options.max_bytes).await else {
-            return Ok(None);
-        };
-        let max_bytes = self.options.max_bytes.min(lease.bytes());
-        // The wait for the client may have outlasted the lease.
-        if !self.holding.may_send() {
-            return Ok(None);
-        }
-        let rights = self.rights()?;
-        self.hands
-            .list
-            .iter()
-            .try_for_each(|hand| reading::check(rights, &hand.partition.topic))?;
-        let mut pieces = Vec::new();
-        let (mut used_bytes, mut room) = (0, self.room());
-        let has_room_to_list = self.slots.has_room_to_list();
-        if !self.slots.is_waiting() {
-            self.heard_at = Instant::now();
-        }
-        while used_bytes < max_bytes
-            && room > 0
-            && let Some(hand) = self.hands.list.front_mut()
-        {
-            let name = (hand.partition.topic.to_string(), hand.partition.partition.0);
-            if !self.slots.wants(&name, hand.partition.wanted.offset) {
-                self.hands.list.pop_front();
-                continue;
-            }
-            if used_bytes > 0 && hand.next_bytes().await > max_bytes - used_bytes {
-                break;
-            }
-            let piece =
-                hand.answer(max_bytes - used_bytes, room.min(self.slots.room_in(&name))).await;
-            if let Some(error) = piece.answer.error {
-                return Err(Error::from_detail(error));
-            }
-            self.slots.sent(&name, piece.records_end, Offset(piece.answer.next_offset));
-            self.slots.hold(&name, &piece.offsets, has_room_to_list);
-            (used_bytes, room) = (used_bytes + piece.bytes, room - piece.offsets.len());
-            if hand.is_empty() {
-                self.hands.list.pop_front();
-            } else if room == 0 {
-                // Rotate, so that a slow client does not have to finish this partition's whole fetch before it sees the others.
-                self.hands.list.rotate_left(1);
-            }
-            if piece.bytes > 0 {
-                pieces.push(piece);
-            }
-        }
-        self.hands.release();
-        if pieces.is_empty() {
-            return Ok(None);
-        }
-        self.credit.charge(used_bytes as u64);
-        let message = subscribed(pieces, used_bytes as u64);
-        lease.resize(message.0.len());
-        Ok(Some((message, Some(lease))))
-    }
-}
-
-/// Never resolves if there is no future.
-async fn or_never<T>(future: Option<impl Future<Output = T>>) -> T {
-    match future {
-        Some(future) => future.await,
-        None => std::future::pending().await,
     }
 }
 

@@ -5,7 +5,7 @@
 //!  0 ──────│────────────────│─────────────│────────────│──► offsets
 //! ```
 //!
-//! The offsets keep this order; a seek moves all but the committed one. Only acknowledged offsets are committed. The gap after the last
+//! The offsets keep this order; a seek moves no offset past an unfinished record but the last. Only acknowledged offsets are committed. The gap after the last
 //! record sent (transaction markers, aborted records, records removed by compaction) counts as acknowledged together with that record.
 
 mod by_record;
@@ -15,7 +15,6 @@ use std::collections::BTreeMap;
 use thalweg_rpc::Error;
 use thalweg_types::Offset;
 
-use super::positions::Found;
 use super::unfinished::Unfinished;
 use crate::convert::Name;
 use crate::groups::offsets::{Position, UNFINISHED_NOTE};
@@ -44,6 +43,8 @@ struct Slot {
     last_ack: Option<i64>,
     /// Too many records were sent after the first unfinished one.
     is_full: bool,
+    /// The client has chosen the offset, and no record has come from there.
+    is_sought: bool,
     is_paused: bool,
     is_revoking: bool,
 }
@@ -74,6 +75,7 @@ impl Slot {
             stuck: None,
             last_ack: None,
             is_full: false,
+            is_sought: false,
             is_paused: false,
             is_revoking: false,
         }
@@ -91,6 +93,19 @@ impl Slot {
     fn move_to(&mut self, offset: i64) {
         let Self { committed, is_noted, is_paused, is_revoking, .. } = *self;
         *self = Self { committed, is_noted, is_paused, is_revoking, ..Self::at(offset) };
+    }
+
+    /// Like [`Self::move_to`], but unfinished records before `offset` stay so.
+    fn jump_to(&mut self, offset: i64) {
+        if !self.is_waiting() || offset <= self.acknowledged {
+            return self.move_to(offset);
+        }
+        self.unlisted_from.take_if(|from| *from >= offset);
+        let is_listed = self.unfinished.count() > 0 && self.unlisted_from.is_none();
+        let listed_end = self.unfinished.forget_from(offset).unwrap_or(self.acknowledged);
+        self.sent = if is_listed { listed_end } else { self.sent.min(offset) };
+        (self.next, self.last_ack, self.is_full) = (offset, None, false);
+        self.settle();
     }
 
     fn is_stuck(&self) -> bool {
@@ -111,15 +126,17 @@ impl Slot {
 }
 
 impl Slots {
-    /// Moves a partition to the position that was found. Returns whether the partition is new.
-    pub(super) fn place(&mut self, found: &Found) -> bool {
-        let is_new = !self.slots.contains_key(&found.name);
-        let slot = self.slots.entry(found.name.clone()).or_insert_with(|| Slot::at(found.offset));
-        slot.move_to(found.offset);
-        if found.is_end {
-            slot.committed = None;
-        }
+    /// Moves a partition to the position that was found, which `is_end` of its log. Returns whether the partition is new.
+    pub(super) fn place(&mut self, name: &Name, offset: i64, is_end: bool) -> bool {
+        let is_new = !self.has(name);
+        let slot = self.slots.entry(name.clone()).or_insert_with(|| Slot::at(offset));
+        slot.move_to(offset);
+        slot.committed = (!is_end).then_some(offset);
         is_new
+    }
+
+    pub(super) fn has(&self, name: &Name) -> bool {
+        self.slots.contains_key(name)
     }
 
     pub(super) fn remove(&mut self, name: &Name) -> bool {
@@ -130,21 +147,31 @@ impl Slots {
         std::mem::take(&mut self.slots).into_keys().collect()
     }
 
-    /// The partitions that may be fetched, each with its next offset.
-    pub(super) fn readable(&self) -> impl Iterator<Item = (&Name, Offset)> {
-        let readable = self.slots.iter().filter(|(_, slot)| slot.is_read());
-        readable.map(|(name, slot)| (name, Offset(slot.next)))
+    /// The partition's next offset, if it may be read.
+    pub(super) fn wanted(&self, name: &Name) -> Option<Offset> {
+        self.slots.get(name).filter(|slot| slot.is_read()).map(|slot| Offset(slot.next))
     }
 
-    /// Whether records from `offset` on are what comes next.
-    pub(super) fn wants(&self, name: &Name, offset: Offset) -> bool {
-        self.slots.get(name).is_some_and(|slot| slot.is_read() && slot.next == offset.0)
+    /// Whether the client may still acknowledge a record from `offset` on. No other record may be sent with its offset before that.
+    pub(super) fn is_waiting_from(&self, name: &Name, offset: i64) -> bool {
+        self.slots.get(name).is_some_and(|slot| slot.is_waiting() && offset < slot.sent)
+    }
+
+    pub(super) fn is_sought(&self, name: &Name) -> bool {
+        self.slots.get(name).is_some_and(|slot| slot.is_sought)
+    }
+
+    /// Goes on after a change of the log.
+    pub(super) fn go_on(&mut self, name: &Name, offset: i64) {
+        if let Some(slot) = self.slots.get_mut(name) {
+            slot.jump_to(offset);
+        }
     }
 
     /// Reading goes on at `next`; the client has been sent records up to `records_end`, if any.
     pub(super) fn sent(&mut self, name: &Name, records_end: Option<i64>, next: Offset) {
         if let Some(slot) = self.slots.get_mut(name) {
-            slot.next = slot.next.max(next.0);
+            (slot.next, slot.is_sought) = (slot.next.max(next.0), false);
             let furthest = self.furthest.entry(name.clone()).or_insert(slot.next);
             *furthest = slot.next.max(*furthest);
             slot.sent = slot.sent.max(records_end.unwrap_or(slot.sent));
@@ -200,10 +227,11 @@ impl Slots {
         }
     }
 
-    /// Moves the partition to `offset`. That offset is committed next, even if it is below the committed one.
+    /// Moves the partition to `offset`. Once the records before it are finished, it is committed, even if it is below the committed offset.
     pub(super) fn seek(&mut self, name: &Name, offset: i64) {
         if let Some(slot) = self.slots.get_mut(name).filter(|slot| !slot.is_revoking) {
-            slot.move_to(offset);
+            slot.jump_to(offset);
+            slot.is_sought = true;
         }
     }
 
@@ -272,14 +300,14 @@ mod tests {
         ("orders".to_owned(), partition)
     }
 
-    fn found(partition: i32, offset: i64) -> Found {
-        Found { name: name(partition), offset, is_end: false }
+    fn readable(slots: &Slots) -> Vec<i32> {
+        (0..3).filter(|partition| slots.wanted(&name(*partition)).is_some()).collect()
     }
 
     pub(super) fn slots() -> Slots {
         let mut slots = Slots::default();
-        slots.place(&found(0, 10));
-        slots.place(&found(1, 20));
+        slots.place(&name(0), 10, false);
+        slots.place(&name(1), 20, false);
         slots
     }
 
@@ -310,28 +338,26 @@ mod tests {
     fn what_is_paused_or_given_up_is_not_read() {
         let mut slots = slots();
         slots.pause(&name(0), true);
-        let names: Vec<_> = slots.readable().map(|(name, _)| name.1).collect();
-        assert_eq!(names, [1]);
+        assert_eq!(readable(&slots), [1]);
         slots.revoke([&name(1)]);
-        assert_eq!(slots.readable().count(), 0);
+        assert!(readable(&slots).is_empty());
         slots.pause(&name(0), false);
-        assert!(slots.wants(&name(0), Offset(10)) && !slots.wants(&name(1), Offset(20)));
+        assert!(slots.wanted(&name(0)) == Some(Offset(10)) && slots.wanted(&name(1)).is_none());
     }
 
     #[test]
     fn the_end_of_a_log_is_committed_before_anything_is_read_from_there() {
         let mut slots = slots();
-        assert!(slots.place(&Found { is_end: true, ..found(2, 30) }));
-        assert!(!slots.place(&Found { is_end: true, ..found(0, 40) }), "it had a position before");
-        let readable: Vec<_> = slots.readable().map(|(name, _)| name.1).collect();
-        assert_eq!(readable, [1]);
+        assert!(slots.place(&name(2), 30, true));
+        assert!(!slots.place(&name(0), 40, true), "it had a position before");
+        assert_eq!(readable(&slots), [1]);
         let ends = [(name(0), Position::at(40)), (name(2), Position::at(30))];
         assert_eq!(slots.to_commit(), BTreeMap::from(ends));
         assert!(slots.is_held_up());
         slots.committed(&name(0), &Position::at(40));
         slots.committed(&name(2), &Position::at(30));
         assert!(!slots.is_held_up());
-        assert!(slots.wants(&name(0), Offset(40)) && slots.wants(&name(2), Offset(30)));
+        assert!(slots.wanted(&name(0)) == Some(Offset(40)) && slots.wanted(&name(2)) == Some(Offset(30)));
     }
 
     #[test]
@@ -350,9 +376,24 @@ mod tests {
         let mut slots = slots();
         slots.sent(&name(0), Some(15), Offset(15));
         slots.seek(&name(0), 3);
-        assert!(slots.wants(&name(0), Offset(3)));
+        assert_eq!(slots.wanted(&name(0)), Some(Offset(3)));
         assert!(!slots.is_waiting());
         assert_eq!(slots.to_commit(), BTreeMap::from([(name(0), Position::at(3))]));
+    }
+
+    #[test]
+    fn a_seek_in_either_direction_acknowledges_nothing() {
+        for offset in [13, 100] {
+            let mut slots = slots();
+            slots.sent(&name(0), Some(16), Offset(16));
+            slots.hold(&name(0), &[10, 11, 12, 13, 14, 15], true);
+            slots.finish(vec![(name(0), 11), (name(0), 14)]).unwrap();
+            slots.seek(&name(0), offset);
+            assert_eq!((slots.wanted(&name(0)), slots.to_commit()), (Some(Offset(offset)), BTreeMap::new()));
+            let before = [10, 12, 13, 15].into_iter().filter(|it| *it < offset);
+            slots.finish(before.map(|it| (name(0), it)).collect()).unwrap();
+            assert_eq!(slots.to_commit(), BTreeMap::from([(name(0), Position::at(offset))]));
+        }
     }
 
     #[test]
@@ -362,7 +403,7 @@ mod tests {
         slots.seek(&name(0), 3);
         assert_eq!(slots.acknowledge(&name(0), 15), Ok(()));
         slots.clear();
-        slots.place(&found(0, 4));
+        slots.place(&name(0), 4, false);
         assert_eq!(slots.acknowledge(&name(0), 15), Ok(()));
         assert_eq!(slots.to_commit(), BTreeMap::new());
         assert!(slots.acknowledge(&name(0), 16).is_err());

@@ -37,6 +37,7 @@ use super::*;
 use crate::budgets::Budgets;
 use crate::metrics::Metrics;
 use crate::shared::Parts;
+use crate::streams::Leased;
 use proto::subscribe_response::Message as Told;
 
 const TOPIC_ID: TopicId = TopicId(Uuid::from_bytes([5; 16]));
@@ -189,7 +190,7 @@ impl Coordinator {
             });
             offset_fetch::OffsetFetchResponseTopics {
                 partitions: partitions.collect(),
-                name: topic.name.clone(),
+                topic_id: topic.topic_id,
                 ..Default::default()
             }
         });
@@ -224,7 +225,7 @@ impl Coordinator {
         });
         let topic = offset_commit::OffsetCommitResponseTopic {
             partitions: answers.collect(),
-            name: topic.name,
+            topic_id: topic.topic_id,
             ..Default::default()
         };
         self.0.send_modify(|group| group.committed.extend(offsets));
@@ -295,7 +296,7 @@ impl Client {
         let (stop, stopping) = watch::channel(false);
         let shared = Arc::new(Shared::new(parts, PATIENCE, Budgets::new(1 << 30), stopping));
         let (requests, asked) = mpsc::channel(16);
-        let (told, messages) = mpsc::channel(MESSAGES_WAITING_MAX);
+        let (told, messages) = mpsc::channel(messages::WAITING_MAX);
         let subscribed = tokio::spawn(async move {
             let deadline = Deadline::at(tokio::time::Instant::now() + 10 * PATIENCE);
             let context = CallContext::new(Arc::new(Caller::local()), deadline);

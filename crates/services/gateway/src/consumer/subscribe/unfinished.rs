@@ -69,6 +69,16 @@ impl Unfinished {
         self.added_count = run.rest_from(offset + 1).place;
     }
 
+    /// Forgets the records from `offset` on. Returns the offset after the last unfinished one that remains.
+    pub(super) fn forget_from(&mut self, offset: i64) -> Option<i64> {
+        let last = self.runs.iter().rfind(|(_, run)| run.start < offset).map(|(end, _)| offset.min(*end) - 1);
+        match last {
+            Some(last) => self.forget_after(last),
+            None => *self = Self::default(),
+        }
+        last.map(|last| last + 1)
+    }
+
     /// Whether removing this record would make two runs of one.
     pub(super) fn is_inside_run(&self, offset: i64) -> bool {
         self.run_of(offset).is_some_and(|(end, run)| run.start < offset && offset + 1 < end)

@@ -7,7 +7,7 @@ use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 use tokio::time::Instant;
 
-use super::{Session, Told};
+use super::Session;
 use crate::consumer::subscribe::slots::Slots;
 use crate::convert;
 use crate::decode::Form;
@@ -64,9 +64,7 @@ impl Session {
         if let Some(pace) = &mut self.pace {
             pace.finish(held - self.slots.held_count());
         }
-        if self.slots.take_reopened() {
-            self.fetching = None;
-        }
+        self.must_steer |= self.slots.take_reopened();
         Ok(())
     }
 
@@ -83,7 +81,7 @@ impl Session {
         {
             self.patience.has_warned = true;
             tracing::info!(group = self.options.group, "a subscriber may be stalled: {message}");
-            self.tell(Told::Warning(proto::SubscribeWarning { message }))?;
+            self.warn(message)?;
         }
         if now >= self.heard_at + self.options.idle_wait
             && let Some(((topic, partition), offset)) = self.slots.first_waiting()

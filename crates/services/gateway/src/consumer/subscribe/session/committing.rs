@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{NOTICES_MAX, Session, Told, refs};
 use crate::consumer::subscribe::commits::{Commit, Results, passes_soon};
 use crate::drain::LAST_COMMIT_WAIT_MAX;
+use crate::groups::offsets::TopicIds;
 
 /// Pause before a failed commit is retried, if reading or a hand-over waits for it.
 const COMMIT_PAUSE: Duration = Duration::from_millis(250);
@@ -67,9 +68,7 @@ impl Session {
         let Some(commit) = self.commit.take() else { return Ok(()) };
         let (results, now) = (results?, Instant::now());
         let is_worth_retrying = is_worth_retrying(&results);
-        if self.slots.is_held_up() {
-            self.fetching = None;
-        }
+        self.must_steer |= self.slots.is_held_up();
         let partitions = commit.settle(&mut self.slots, results);
         if commit.asked_count > 0 || !partitions.is_empty() {
             let told = Told::Committed(proto::SubscribeCommitted { partitions });
@@ -90,9 +89,7 @@ impl Session {
 
     /// Commits before the member leaves. It retries until its caller gives up.
     pub(in crate::consumer::subscribe) async fn commit_last(&mut self) -> Result<(), Error> {
-        self.fetching = None;
-        self.hands.list.clear();
-        self.hands.shed(false);
+        self.reader.steer(|_| None);
         if let Some(mut earlier) = self.commit.take()
             && let Ok(Ok(results)) = timeout(EARLIER_COMMIT_WAIT_MAX, &mut earlier.results).await
         {
@@ -111,13 +108,22 @@ impl Session {
 
     fn new_commit(&self) -> Commit {
         // With transactions, a commit of ours could overwrite a later offset that one has committed.
-        let positions = if self.options.transactional_commits {
+        let mut positions = if self.options.transactional_commits {
             self.slots.held_up()
         } else {
             self.slots.to_commit()
         };
+        let (image, mut ids) = (self.shared.feed.image(), TopicIds::default());
+        positions.retain(|name, position| {
+            let Some((id, lane)) = self.lane(name).and_then(|lane| Some((lane.topic_id?, lane))) else { return false };
+            position.leader_epoch = lane.position.epoch.0;
+            // The offsets of a deleted topic are gone with it.
+            let is_current = image.topic(&name.0).is_some_and(|topic| topic.id == id);
+            ids.0.extend(is_current.then(|| (name.0.clone(), id)));
+            is_current
+        });
         let member = self.membership.member.borrow().clone();
-        Commit::begin(Arc::clone(&self.shared), Arc::clone(&self.options), member, positions)
+        Commit::begin(Arc::clone(&self.shared), Arc::clone(&self.options), member, (positions, ids))
     }
 
     /// Releases the partitions that are being revoked.
@@ -127,6 +133,7 @@ impl Session {
             self.slots.remove(name);
         }
         self.revocation = None;
+        self.drop_partitions(|name| names.binary_search(name).is_ok());
         // The send fails only if the membership has ended, which the driver reports separately.
         let _ = self.membership.given_up.send(number);
         self.tell(Told::Gone(proto::PartitionsGone { partitions: refs(names) }))

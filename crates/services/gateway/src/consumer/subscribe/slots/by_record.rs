@@ -207,7 +207,7 @@ mod tests {
         assert_eq!((slots.room(), slots.run_count()), (usize::MAX, UNFINISHED_MAX));
         slots.acknowledge(&name(0), 50_001).unwrap();
         finish(&mut slots, [50_004]);
-        assert!(slots.take_reopened() && slots.wants(&name(0), Offset(50_001)));
+        assert!(slots.take_reopened() && slots.wanted(&name(0)) == Some(Offset(50_001)));
         assert_eq!(acknowledged(&slots), 50_001);
     }
 
@@ -218,7 +218,7 @@ mod tests {
         finish(&mut slots, (11..100_000).step_by(2));
         assert_eq!((slots.run_count(), acknowledged(&slots)), (RUNS_MAX, 10));
         finish(&mut slots, (10..100_000).step_by(2));
-        assert!(slots.wants(&name(0), Offset(80_010)), "the later records are sent again");
+        assert_eq!(slots.wanted(&name(0)), Some(Offset(80_010)), "the later records are sent again");
         assert_eq!(acknowledged(&slots), 80_010);
     }
 

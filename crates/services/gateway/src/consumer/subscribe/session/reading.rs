@@ -1,0 +1,169 @@
+//! Keeps a session's reader at the offsets that its slots want, sends the records, and goes on when a log has changed under the group.
+
+use thalweg_proto::consumer::v1 as proto;
+use thalweg_routes::{OffsetQuery, Position};
+use thalweg_rpc::Error;
+use thalweg_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
+use tokio::time::Instant;
+
+use super::Session;
+use crate::consumer::messages::subscribed;
+use crate::consumer::reader::{Cause, Cut, Event, Gap, Lane};
+use crate::consumer::subscribe::Messages;
+use crate::consumer::subscribe::options::Reset;
+use crate::convert::Name;
+
+/// A partition that is not read until its client has acknowledged the records whose offsets will come again. An acknowledgement names only
+/// an offset, so a late one would finish the record that has taken its place.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Detour {
+    To(Position),
+    /// Its topic has been deleted, so it starts anew once there is another.
+    Anew,
+    /// That start is being looked up.
+    Starting,
+}
+
+impl Session {
+    /// `None` while the partition has no position that belongs to its slot.
+    pub(super) fn lane(&self, name: &Name) -> Option<&Lane> {
+        let lane = self.reader.lanes().get(&partition_of(name)?);
+        lane.filter(|_| self.detours.get(name) != Some(&Detour::Starting))
+    }
+
+    pub(super) fn drop_partitions(&mut self, is_meant: impl Fn(&Name) -> bool) {
+        self.assigned.retain(|name| !is_meant(name));
+        self.detours.retain(|name, _| !is_meant(name));
+        self.reader.retain(|partition| !is_meant(&name_of(partition)));
+    }
+
+    /// Call it before every wait.
+    pub(super) fn steer(&mut self) {
+        let mut anew = Vec::new();
+        self.detours.retain(|name, detour| match *detour {
+            Detour::To(position) if !self.slots.is_waiting_from(name, position.offset.0) => {
+                self.slots.go_on(name, position.offset.0);
+                if let Some(partition) = partition_of(name) {
+                    self.reader.go_on(&partition, position);
+                }
+                self.must_steer = true;
+                false
+            }
+            Detour::Anew if !self.slots.is_waiting_from(name, 0) => {
+                anew.push(name.clone());
+                *detour = Detour::Starting;
+                true
+            }
+            _ => true,
+        });
+        if !anew.is_empty() {
+            self.reader.retain(|partition| anew.binary_search(&name_of(partition)).is_err());
+            self.assigned.add(anew, if self.options.reset == Reset::Refuse { Reset::Refuse } else { Reset::Earliest });
+        }
+        // The events come first, or the reader would be sent back to where it has just found a gap.
+        if !self.reader.has_events() && std::mem::take(&mut self.must_steer) {
+            self.reader.steer(|partition| {
+                let name = name_of(partition);
+                let next = self.slots.wanted(&name).filter(|_| !self.detours.contains_key(&name))?;
+                Some((next..Offset::MAX, usize::MAX))
+            });
+        }
+    }
+
+    pub(super) async fn take(&mut self, event: Event, messages: &Messages) -> Result<(), Error> {
+        match event {
+            Event::Records => self.send_records(messages).await,
+            Event::Placed(placed) => self.begin(placed),
+            Event::Gap(partition, gap) => self.pass(&partition, gap),
+            Event::Failed(partition, error) => match error.code {
+                ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => {
+                    self.detours.insert(name_of(&partition), Detour::Anew);
+                    Ok(())
+                }
+                _ => Err(error),
+            },
+            Event::Seen | Event::Idle => Ok(()),
+        }
+    }
+
+    /// Starts reading at the positions that were found.
+    fn begin(&mut self, placed: Vec<(TopicPartition, Option<OffsetQuery>)>) -> Result<(), Error> {
+        let mut positions = Vec::new();
+        for (partition, query) in placed {
+            let (name, is_end) = (name_of(&partition), query == Some(OffsetQuery::Latest));
+            let offset = self.reader.lanes()[&partition].position.offset.0;
+            if let Some(commit) = &mut self.commit {
+                commit.positions.remove(&name);
+            }
+            let has_started_anew = self.detours.remove(&name).is_some();
+            match (self.slots.place(&name, offset, is_end), is_end) {
+                (false, _) if has_started_anew => self.warn(format!(
+                    "{partition}: the topic was deleted, with any records that were not read. \
+                     Reading goes on at offset {offset} of the topic that has its name now"
+                ))?,
+                (false, _) => {}
+                (true, true) => drop(self.untold.insert(name, offset)),
+                (true, false) => positions.push((name, offset)),
+            }
+        }
+        self.must_steer = true;
+        if self.slots.is_held_up() {
+            self.commit_at = Instant::now();
+        }
+        self.tell_assigned(positions)
+    }
+
+    /// A group has nobody to ask, so it goes on at the first record that it may not have seen.
+    fn pass(&mut self, partition: &TopicPartition, gap: Gap) -> Result<(), Error> {
+        let name = name_of(partition);
+        let resume = match (gap.cause, self.options.reset) {
+            // A missed tombstone leaves the offset as valid as it was.
+            (Cause::Erased, _) => gap.resume,
+            (_, Reset::Refuse) => return Err(self.options.refusal(format_args!("{partition}: {gap}"))),
+            (Cause::BeyondEnd(end), reset) if reset == Reset::Latest || self.slots.is_sought(&name) => Position::at(end),
+            _ => gap.resume,
+        };
+        self.detours.insert(name, Detour::To(resume));
+        let message = format!("{partition}: {gap}. Reading goes on at offset {}", resume.offset);
+        tracing::info!(group = self.options.group, "a log has changed under a subscriber: {message}");
+        self.warn(message)
+    }
+
+    async fn send_records(&mut self, messages: &Messages) -> Result<(), Error> {
+        // The wait for the records or for the client may have outlasted the lease.
+        if !self.holding.may_send() {
+            return Ok(());
+        }
+        let (room, slots) = (self.room(), &self.slots);
+        let cut = self.reader.cut(room, |partition| slots.room_in(&name_of(partition))).await?;
+        let Some(Cut { mut pieces, mut lease }) = cut else { return Ok(()) };
+        if !self.slots.is_waiting() {
+            self.heard_at = Instant::now();
+        }
+        let has_room_to_list = self.slots.has_room_to_list();
+        for piece in &pieces {
+            let (name, proto::FetchedPartition { next_offset, .. }) = (piece.name(), &piece.answer);
+            self.slots.sent(&name, piece.records_end, Offset(*next_offset));
+            self.slots.hold(&name, &piece.offsets, has_room_to_list);
+            self.must_steer |= self.slots.wanted(&name).is_none();
+        }
+        pieces.retain(|piece| piece.bytes > 0);
+        let charged_bytes = pieces.iter().map(|piece| piece.bytes as u64).sum();
+        if charged_bytes > 0 {
+            self.credit.charge(charged_bytes);
+            let message = subscribed(pieces, charged_bytes);
+            lease.resize(message.0.len());
+            // The send fails only if the client is gone, which ends the stream.
+            let _ = messages.send(Ok((message, Some(lease)))).await;
+        }
+        Ok(())
+    }
+}
+
+fn name_of(partition: &TopicPartition) -> Name {
+    (partition.topic.to_string(), partition.partition.0)
+}
+
+fn partition_of((topic, partition): &Name) -> Option<TopicPartition> {
+    Some(TopicPartition { topic: TopicName::new(topic).ok()?, partition: PartitionIndex(*partition) })
+}
