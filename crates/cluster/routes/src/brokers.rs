@@ -18,6 +18,7 @@ mod log;
 mod markers;
 mod nodes;
 mod producers;
+mod pulse;
 mod reads;
 mod share;
 
@@ -130,14 +131,19 @@ impl RoutedBrokers {
         self.appends.produce(topic_id, call).await.map_err(errors::for_clients)
     }
 
-    /// Like [`BrokerPort::fetch`], and charges unsent records to `memory`. `topic_ids` has one entry for each partition. With an id, the
+    /// Fetches for a Kafka client, and charges unsent records to `memory`. `topic_ids` has one entry for each partition. With an id, the
     /// partition is never read from another topic of the same name.
+    ///
+    /// As in Kafka, a limit of 0 still brings a first batch, and the high watermark may be behind.
     pub async fn fetch_within(
         &self,
-        call: FetchCall,
+        mut call: FetchCall,
         topic_ids: Vec<Option<TopicId>>,
         memory: &FetchMemory,
     ) -> Vec<FetchedPartition> {
+        for asked in &mut call.partitions {
+            asked.wanted.max_bytes = asked.wanted.max_bytes.max(1);
+        }
         fetch::fetch(&self.reads, call, topic_ids, Counted::UntilSent(memory)).await
     }
 
@@ -152,14 +158,24 @@ impl RoutedBrokers {
         self.reads.find_offset(at, query, isolation, reader_epoch).await
     }
 
-    /// Where a leader epoch ends; `None` if the leader's log knows nothing of it.
+    /// Where a leader epoch ends; `None` if the leader's log knows nothing of it. It does not look into a remote log.
     pub async fn find_epoch_end(
         &self,
         at: TopicPartition,
         epoch: LeaderEpoch,
         reader_epoch: LeaderEpoch,
     ) -> Result<Option<EpochEnd>, Error> {
-        self.reads.find_epoch_end(at, epoch, reader_epoch).await
+        self.reads.find_epoch_end(at, epoch, reader_epoch, false).await
+    }
+
+    /// See [`BrokerPort::epoch_end`].
+    pub(crate) async fn search_epoch_end(
+        &self,
+        at: TopicPartition,
+        epoch: LeaderEpoch,
+    ) -> Result<Option<EpochEnd>, Error> {
+        let found = self.reads.find_epoch_end(at, epoch, LeaderEpoch::NONE, true);
+        found.await.map_err(errors::for_clients)
     }
 
     /// For a call that concerns one broker, whatever it leads. Nothing is retried.

@@ -1,8 +1,10 @@
 //! The result of reading one partition, and how such results are joined and cut without a copy of their records.
 
 use bytes::Bytes;
+use thalweg_kafka::fetch::{Bounds, Wanted};
 use thalweg_record::{BatchHeader, Batches, surely_has_record_from};
-use thalweg_types::{AbortedRange, IsolationLevel, LeaderEpoch, NodeId, Offset};
+use thalweg_rpc::Error;
+use thalweg_types::{AbortedRange, ErrorCode, IsolationLevel, LeaderEpoch, NodeId, Offset};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fetched {
@@ -11,14 +13,28 @@ pub struct Fetched {
     pub log_start_offset: Offset,
     /// Compaction may have erased the tombstones below this offset. It is never lower than it was when `batches` were read.
     pub erased_to: Offset,
+    /// How far the log was clean before `batches` were read. See [`Self::applied_to`].
+    pub clean_to: Offset,
     /// Of the last offset below the high watermark; [`LeaderEpoch::NONE`] if that is not known.
     pub last_epoch: LeaderEpoch,
+    pub certainty: Certainty,
     /// Whole batches, back to back; the first may begin below the offset asked for. A slice holds one batch or several.
     pub batches: Vec<Bytes>,
     /// For `read_committed`: the aborted transactions that have records in `batches`, by first offset.
     pub aborted: Vec<AbortedRange>,
     /// The replica that a Kafka reader should use instead (KIP-392); then there are no batches. Routed fetches never set it.
     pub read_at: Option<NodeId>,
+}
+
+/// Whether records beyond a replica's high watermark may have been acknowledged (R3).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Certainty {
+    /// None has been.
+    Sure,
+    /// The replica is a follower, or a leader that may have been replaced.
+    InDoubt,
+    /// The replica is a new leader, and has yet to commit records from before its epoch.
+    Behind,
 }
 
 impl Fetched {
@@ -28,7 +44,9 @@ impl Fetched {
         last_stable_offset: Offset::NONE,
         log_start_offset: Offset::NONE,
         erased_to: Offset::ZERO,
+        clean_to: Offset::ZERO,
         last_epoch: LeaderEpoch::NONE,
+        certainty: Certainty::Sure,
         batches: Vec::new(),
         aborted: Vec::new(),
         read_at: None,
@@ -52,6 +70,32 @@ impl Fetched {
         }
     }
 
+    /// No tombstone below this offset deletes a record of `batches`, so their reader can do without those tombstones.
+    pub fn applied_to(&self) -> Offset {
+        self.clean_to.max(self.erased_to)
+    }
+
+    /// Fails, retriably, if its reader could take this answer for all that has been acknowledged, and be wrong.
+    ///
+    /// | | the fetch does not wait | it waits |
+    /// |---|---|---|
+    /// | [`Certainty::InDoubt`] | fails without records to read | passes: doubt comes with every election of a controller |
+    /// | [`Certainty::Behind`] | fails | fails without records to read: too few replicas may keep a leader behind for long |
+    pub fn check_end(&self, wanted: &Wanted, bounds: &Bounds) -> Result<(), Error> {
+        let has_none = wanted.max_bytes == 0 || wanted.offset >= self.readable_end(bounds.isolation);
+        let waits = bounds.min_bytes > 0 && !bounds.max_wait.is_zero();
+        let message = match self.certainty {
+            Certainty::InDoubt if has_none && !waits => {
+                "the leader has not confirmed where the log ends; retry"
+            }
+            Certainty::Behind if has_none || !waits => {
+                "the new leader's high watermark has not caught up yet; retry"
+            }
+            _ => return Ok(()),
+        };
+        Err(Error::new(ErrorCode::OffsetNotAvailable, message).not_applied())
+    }
+
     /// A copy without the records.
     pub fn offsets(&self) -> Self {
         Self { batches: Vec::new(), aborted: Vec::new(), ..*self }
@@ -64,6 +108,12 @@ impl Fetched {
         self.log_start_offset = self.log_start_offset.max(next.log_start_offset);
         self.erased_to = self.erased_to.max(next.erased_to);
         self.last_epoch = self.last_epoch.max(next.last_epoch);
+        self.certainty = next.certainty;
+        if self.batches.is_empty() {
+            self.clean_to = next.clean_to;
+        } else if !next.batches.is_empty() {
+            self.clean_to = self.clean_to.min(next.clean_to);
+        }
         self.batches.append(&mut next.batches);
         if !next.aborted.is_empty() {
             self.aborted.append(&mut next.aborted);
@@ -141,6 +191,42 @@ mod tests {
         let mut builder = BatchBuilder::new(CompressionType::None);
         builder.push(Timestamp(1), None, Some(b"a"), &[]).unwrap();
         [&offset.to_be_bytes(), &builder.finish().unwrap()[8..]].concat()
+    }
+
+    #[test]
+    fn an_end_that_may_hide_records_is_refused_and_a_waiting_reader_still_gets_records() {
+        // Offsets only, records, and the end. First without a wait, and then with one.
+        for (certainty, expected) in [
+            (Certainty::Sure, [[true, true, true], [true, true, true]]),
+            (Certainty::InDoubt, [[false, true, false], [true, true, true]]),
+            (Certainty::Behind, [[false, false, false], [false, true, false]]),
+        ] {
+            let fetched = Fetched { high_watermark: Offset(5), certainty, ..Fetched::NOTHING };
+            let passes = [0, 1].map(std::time::Duration::from_secs).map(|max_wait| {
+                let isolation = IsolationLevel::ReadUncommitted;
+                let bounds = Bounds { min_bytes: 1, max_bytes: 1, max_wait, isolation };
+                [(0, 0), (0, 1), (5, 1)].map(|(offset, max_bytes)| {
+                    let (offset, reader_epoch) = (Offset(offset), LeaderEpoch::NONE);
+                    fetched.check_end(&Wanted { offset, max_bytes, reader_epoch }, &bounds).is_ok()
+                })
+            });
+            assert_eq!(passes, expected, "{certainty:?}");
+        }
+    }
+
+    #[test]
+    fn joined_reads_are_as_clean_as_the_oldest_records_and_as_erased_as_the_newest_answer() {
+        let read = |clean_to, erased_to, batches| Fetched {
+            clean_to: Offset(clean_to),
+            erased_to: Offset(erased_to),
+            batches,
+            ..Fetched::NOTHING
+        };
+        let mut joined = Fetched::NOTHING;
+        joined.append(read(20, 5, vec![batch(0).into()]));
+        joined.append(read(30, 10, vec![batch(1).into()]));
+        joined.append(read(15, 12, Vec::new()));
+        assert_eq!((joined.clean_to, joined.erased_to), (Offset(20), Offset(12)));
     }
 
     #[test]

@@ -44,7 +44,7 @@ pub use calls::{
 pub use coordinators::RoutedCoordinators;
 pub use cursor::{Cursor, Position, TopicShape};
 pub use errors::{awaits_leader, is_about_leader};
-pub use fetched::Fetched;
+pub use fetched::{Certainty, Fetched};
 pub use port::{BrokerPort, ClientRef, CoordinatorPort, NoCoordinators};
 pub use receipt::Receipt;
 pub use relay::Relay;

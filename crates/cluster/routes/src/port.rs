@@ -26,6 +26,8 @@ use crate::maintenance::MaintenanceCall;
 use crate::transactions::{MarkerAuthor, PartitionProducers, ProducerFilter};
 
 /// The brokers of a cluster.
+///
+/// A fetch or a look-up answers only from a topic that had its name in this node's metadata at some time during the call.
 #[async_trait]
 pub trait BrokerPort: Send + Sync + 'static {
     /// Appends one batch. The first poll of the future hands it over: of two calls for one partition, the one polled first is
@@ -43,6 +45,9 @@ pub trait BrokerPort: Send + Sync + 'static {
 
     /// Reads from several partitions, waiting for `min_bytes` at most `max_wait`. An error of one partition is in its place in the
     /// answer (and ends the wait); answers come in the order of the call.
+    ///
+    /// A partition whose `max_bytes` is 0 gets only its leader's offsets, and ends the wait too. An answer that could hide acknowledged
+    /// records is an error instead ([`Fetched::check_end`](crate::Fetched::check_end)).
     async fn fetch(&self, call: FetchCall) -> Result<Vec<FetchedPartition>, Error>;
 
     /// Takes back a result of which the reader has used only the records before `next`, so that a fetch from there need not move the rest
@@ -63,13 +68,14 @@ pub trait BrokerPort: Send + Sync + 'static {
         isolation: IsolationLevel,
     ) -> Result<Option<ListedOffset>, Error>;
 
-    /// Where a leader epoch ends in the leader's log, or else the newest epoch before it. `None` if the log knows nothing of it.
+    /// Where a leader epoch ends in the leader's log or its remote log, or else the newest epoch before it. An epoch from before all
+    /// records ends at the log start, and is returned as itself. `None` if the leader has not reached the epoch.
     async fn epoch_end(
         &self,
         at: TopicPartition,
         epoch: LeaderEpoch,
     ) -> Result<Option<EpochEnd>, Error> {
-        self.routed().find_epoch_end(at, epoch, LeaderEpoch::NONE).await
+        self.routed().search_epoch_end(at, epoch).await
     }
 
     /// Ends a transaction in one partition. Resolves when the marker is committed there, also if it was written before (X4). Follows

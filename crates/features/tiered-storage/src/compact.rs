@@ -187,6 +187,7 @@ impl TieredStorage {
         }
         let next = RemoteLog {
             cleaned_end: remote_log.cleaned_end.max(state.clean_end),
+            erased_to: remote_log.erased_to.max(state.marks.erased_to),
             rewrite_count: remote_log.rewrite_count + u64::from(replacement.is_some()),
             ..*remote_log
         };

@@ -10,6 +10,7 @@
 //!  repair.rs       finding broken objects, uploading them again, and going on without them
 //!  read.rs         reads that never wait, and the loads behind them
 //!  time.rs         offsets by time
+//!  epochs.rs       where a leader epoch ends
 //!  objects.rs      manifest -> page -> footer -> blocks, each checked on arrival
 //!  cache.rs        the memory for all that is read
 //! ```
@@ -18,6 +19,7 @@
 
 mod cache;
 mod compact;
+mod epochs;
 mod error;
 mod object_list;
 mod objects;

@@ -105,7 +105,7 @@ impl TieredStorage {
         Ok(None)
     }
 
-    async fn block(
+    pub(crate) async fn block(
         &self,
         address: Address,
         block: &Block,

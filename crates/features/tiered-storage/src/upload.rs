@@ -191,6 +191,7 @@ impl TieredStorage {
             revision: before.revision + 1,
             end: manifest.end,
             end_epoch: manifest.end_epoch,
+            clean_to: manifest.clean_end,
             bytes: manifest.bytes(),
             manifest: Some(object),
             settled: names.next_unused(),

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::{Bytes, BytesMut};
@@ -71,6 +71,8 @@ pub struct Log {
     files: Mutex<Files>,
     /// Stream position of the oldest journal frame that the folder and the checkpoint do not cover; `u64::MAX` when they cover all.
     oldest_uncovered: AtomicU64,
+    /// A copy of the compaction state's, which changes under the `state` lock.
+    erased_to: AtomicI64,
     /// Taken before `state` by threads that must not wait for a truncation. A truncation takes it only while it holds no other lock.
     cuts: Mutex<Cuts>,
     deleted: AtomicBool,
@@ -237,6 +239,7 @@ impl Log {
             }),
             // Without a checkpoint, due at once.
             oldest_uncovered: AtomicU64::new(if parts.is_checkpointed { u64::MAX } else { 0 }),
+            erased_to: AtomicI64::new(0),
             cuts: Mutex::default(),
             deleted: AtomicBool::new(false),
             is_claimed: AtomicBool::new(false),

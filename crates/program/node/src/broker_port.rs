@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use thalweg_broker::error::{AppendError, FetchError, ProduceError, Unknown};
-use thalweg_broker::fetch::{self, list_offset};
+use thalweg_broker::fetch::{self, OffsetsOnly, list_offset};
 use thalweg_broker::{Broker, Condition, Partition, TopicRef};
 use thalweg_metadata_core::config::Entry;
 use thalweg_metadata_core::{ConfigTarget, Endpoint};
@@ -21,7 +21,7 @@ use thalweg_types::{
     ProducerEpoch, ProducerId, TopicName, TopicPartition,
 };
 
-/// A broker as the gateway sees it.
+/// A broker as the gateway sees it. Both must have the same metadata feed, so that a name means the same topic to them.
 #[derive(Debug)]
 pub(super) struct LocalBroker {
     broker: Arc<Broker>,
@@ -113,12 +113,17 @@ impl BrokerPort for LocalBroker {
         }
         let mut bounds = call.bounds;
         bounds.max_bytes = bounds.max_bytes.min(self.broker.options().fetch_bytes_max);
-        let broker_call =
+        if call.partitions.iter().any(|it| it.wanted.max_bytes == 0) {
+            bounds.min_bytes = 0;
+        }
+        let mut broker_call =
             fetch::FetchCall { partitions, first: 0, bounds, replicas: fetch::Replicas::default() };
-        let results = self.broker.fetch(&broker_call).await;
-        let answer = call.partitions.into_iter().zip(results).map(|(wanted, result)| {
-            let at = TopicPartition { topic: wanted.topic, partition: wanted.partition };
+        let offsets_only = OffsetsOnly::take(&mut broker_call);
+        let results = offsets_only.among(self.broker.fetch(&broker_call).await);
+        let answer = call.partitions.into_iter().zip(results).map(|(asked, result)| {
+            let at = TopicPartition { topic: asked.topic, partition: asked.partition };
             let result = result.map_err(|error| self.unreadable(&error, &at));
+            let result = result.and_then(|it| it.check_end(&asked.wanted, &call.bounds).map(|()| it));
             FetchedPartition { topic: at.topic, partition: at.partition, result, origin: None }
         });
         Ok(answer.collect())

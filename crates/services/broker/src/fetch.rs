@@ -36,7 +36,7 @@ use crate::blocking::blocking;
 use crate::error::{FetchError, Unknown};
 use crate::partition::{Partition, View};
 pub use offsets::list_offset;
-pub(crate) use offsets::{list_offset_in, search_both};
+pub(crate) use offsets::{list_offset_in, search_both, search_epoch_end};
 pub use thalweg_kafka::fetch::FetchMemory;
 use thalweg_kafka::fetch::Lease;
 
@@ -68,6 +68,10 @@ pub struct FetchPartition {
     pub target: Result<Arc<Partition>, Unknown>,
     pub wanted: Wanted,
 }
+
+/// The answers for the partitions of a node's fetch whose `max_bytes` is 0. A Kafka client gets a first batch for that limit instead.
+#[derive(Debug)]
+pub struct OffsetsOnly(Vec<Option<Result<Fetched, FetchError>>>);
 
 /// The result of scanning one partition. Segment ranges are not read yet.
 enum PartitionScan {
@@ -127,14 +131,6 @@ pub(crate) async fn fetch_at_once(
     memory: Option<&FetchMemory>,
 ) -> Vec<Result<Fetched, FetchError>> {
     answer(call, memory, scan(call, call.bounds.max_bytes, None)).await
-}
-
-/// What a fetch would return, without the records.
-pub(crate) fn fetch_offsets(
-    asked: &FetchPartition,
-    replicas: &Replicas,
-) -> Result<Fetched, FetchError> {
-    view_of(asked, replicas).map(|(_, view)| without_records(&view))
 }
 
 /// Returns when a partition has records, an error or a higher high watermark, or when the call's wait is over.
@@ -230,6 +226,10 @@ async fn load_all(
             && asked.target.as_ref().is_ok_and(|partition| partition.remote_log().is_some())
         {
             *result = Err(ReadError::Outdated { offset: asked.wanted.offset }.into());
+        }
+        // The cleaner may have erased more since the view was taken.
+        if let (Ok(partition), Ok(fetched)) = (&asked.target, result) {
+            fetched.erased_to = fetched.erased_to.max(partition.log().erased_to());
         }
     }
     let mut last = None;
@@ -346,7 +346,7 @@ fn scan_partition(
     bytes_so_far: usize,
     reader: Option<&Arc<Notify>>,
 ) -> Result<PartitionScan, FetchError> {
-    let ((partition, view), wanted) = (view_of(asked, &call.replicas)?, asked.wanted);
+    let ((partition, mut view), wanted) = (view_of(asked, &call.replicas)?, asked.wanted);
     let preferred = &call.replicas.preferred;
     if view.is_leaders
         && !preferred.is_empty()
@@ -364,8 +364,10 @@ fn scan_partition(
     if from < view.local_from {
         match scan_remote_log(partition, view, from, room, first, reader)? {
             // Compaction or a loss has left no record in the rest of the remote log.
-            PartitionScan::Remote { slice, .. } if slice.bytes == 0 && slice.next_offset > from => {
-                from = slice.next_offset;
+            PartitionScan::Remote { view: newer, slice }
+                if slice.bytes == 0 && slice.next_offset > from =>
+            {
+                (view, from) = (newer, slice.next_offset);
             }
             found => return Ok(found),
         }
@@ -394,7 +396,7 @@ fn closing_hole(partition: &Partition, view: View, offsets: Range<Offset>) -> Pa
 
 fn scan_remote_log(
     partition: &Partition,
-    view: View,
+    mut view: View,
     offset: Offset,
     room: usize,
     at_least_one: bool,
@@ -403,6 +405,7 @@ fn scan_remote_log(
     // The start has moved since the view was taken.
     let remote_log = partition.remote_log().filter(|remote_log| remote_log.start <= offset);
     let remote_log = remote_log.ok_or(ReadError::Outdated { offset })?;
+    view.erased_to = view.erased_to.max(remote_log.erased_to);
     if offset >= remote_log.end {
         let (end, start) = (remote_log.end, view.offsets.log_start());
         return Err(FetchError::RemoteLog(format!(
@@ -476,6 +479,10 @@ fn without_records(view: &View) -> Fetched {
         high_watermark: view.offsets.high_watermark(),
         last_stable_offset: view.offsets.last_stable(),
         log_start_offset: view.start,
+        erased_to: view.erased_to,
+        clean_to: view.clean_to,
+        last_epoch: view.last_epoch,
+        certainty: view.certainty,
         batches: Vec::new(),
         aborted: Vec::new(),
         read_at: None,
@@ -557,6 +564,26 @@ impl FetchCall {
 
     fn first(&self) -> usize {
         self.first.min(self.partitions.len())
+    }
+}
+
+impl OffsetsOnly {
+    /// Answers those partitions, and removes them from the call.
+    pub fn take(call: &mut FetchCall) -> Self {
+        let offsets = |asked| view_of(asked, &call.replicas).map(|(_, it)| without_records(&it));
+        let answers = call.partitions.iter().map(|it| (it.wanted.max_bytes == 0).then(|| offsets(it)));
+        let answers = Self(answers.collect());
+        call.partitions.retain(|it| it.wanted.max_bytes > 0);
+        answers
+    }
+
+    /// All results in the order of the call. `read` has those of the remaining partitions.
+    pub fn among(
+        self,
+        read: Vec<Result<Fetched, FetchError>>,
+    ) -> impl Iterator<Item = Result<Fetched, FetchError>> {
+        let mut read = read.into_iter();
+        self.0.into_iter().filter_map(move |it| it.or_else(|| read.next()))
     }
 }
 

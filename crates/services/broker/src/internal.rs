@@ -201,12 +201,12 @@ impl proto::broker_server::Broker for InternalCalls {
         request: Request<proto::FindOffsetRequest>,
     ) -> Result<Response<proto::FindOffsetResponse>, Status> {
         let request = request.into_inner();
-        let (at, query, isolation, reader_epoch) = wire::offsets::decode_request(&request)?;
-        let found = match self.broker.partition(&TopicRef::Name(&request.topic), at.partition) {
+        let (target, query, isolation, reader_epoch) = wire::offsets::decode_request(&request)?;
+        let found = match convert::find(&self.broker, &target) {
             Ok(found) => list_offset(&found, query, isolation, reader_epoch).await,
             Err(unknown) => Err(unknown.into()),
         };
-        let found = found.map_err(|error| convert::unreadable(&self.broker, &error, &at))?;
+        let found = found.map_err(|error| convert::unreadable(&self.broker, &error, &target.at))?;
         Ok(Response::new(wire::offsets::encode_response(found)))
     }
 
@@ -214,7 +214,7 @@ impl proto::broker_server::Broker for InternalCalls {
         &self,
         request: Request<proto::FindEpochEndsRequest>,
     ) -> Result<Response<proto::FindEpochEndsResponse>, Status> {
-        Ok(Response::new(records::epoch_ends(&self.broker, request.into_inner())?))
+        Ok(Response::new(records::epoch_ends(&self.broker, request.into_inner()).await?))
     }
 
     async fn delete_records(

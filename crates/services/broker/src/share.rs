@@ -94,7 +94,7 @@ impl Host for BrokerHost {
         let partition = self.partition(at)?;
         let view = partition.view(LeaderEpoch::NONE).map_err(refused)?;
         // A leader that has not caught up could resolve "latest" to an offset before records that were committed before the group started.
-        if !view.is_current {
+        if !view.is_current() {
             return Err(ShareError::new(ErrorCode::LeaderNotAvailable, NotCurrent.to_string()));
         }
         let topic = partition.name().topic;

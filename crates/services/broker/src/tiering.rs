@@ -130,7 +130,7 @@ impl TieringTask {
         partition: &Arc<Partition>,
         view: &TieringView,
     ) -> Result<(), Failure> {
-        let leader = partition.view(LeaderEpoch::NONE).ok().filter(|leader| leader.is_current);
+        let leader = partition.view(LeaderEpoch::NONE).ok().filter(|leader| leader.is_current());
         if leader.is_none() {
             // A round that has lost its leader must give its memory back.
             self.leadership.iter_mut().for_each(Leadership::rest);

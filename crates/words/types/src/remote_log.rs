@@ -35,6 +35,10 @@ pub struct RemoteLog {
     pub end_epoch: LeaderEpoch,
     /// Below this offset the remote log is compacted, and no local log is read (O10). Never above `end`.
     pub cleaned_end: Offset,
+    /// The manifest's clean end: no record is left that a tombstone below it deletes. It is lower than `cleaned_end` after a first upload.
+    pub clean_to: Offset,
+    /// Tombstones and markers below this offset may be missing, also those that a local log had erased before its upload.
+    pub erased_to: Offset,
     /// How often compaction has replaced objects. Records that were cached before are stale.
     pub rewrite_count: u64,
     /// Of the batches in the objects that the manifest lists.
@@ -94,6 +98,8 @@ impl RemoteLog {
         end: Offset::ZERO,
         end_epoch: LeaderEpoch::NONE,
         cleaned_end: Offset::ZERO,
+        clean_to: Offset::ZERO,
+        erased_to: Offset::ZERO,
         rewrite_count: 0,
         bytes: 0,
         manifest: None,

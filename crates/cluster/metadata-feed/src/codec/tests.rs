@@ -77,6 +77,8 @@ fn one_of_each() -> Vec<Record> {
         end: Offset(3),
         end_epoch: LeaderEpoch(4),
         cleaned_end: Offset(1),
+        clean_to: Offset(10),
+        erased_to: Offset(11),
         rewrite_count: 9,
         bytes: 5,
         manifest: Some(ObjectId {

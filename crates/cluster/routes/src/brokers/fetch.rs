@@ -41,7 +41,7 @@ pub(super) enum Counted<'a> {
     Nowhere,
     /// Until the fetch returns.
     WhileGathered(&'a FetchMemory),
-    /// Until their last slices are dropped.
+    /// Until their last slices are dropped. This is for Kafka's clients.
     UntilSent(&'a FetchMemory),
 }
 
@@ -52,7 +52,7 @@ pub(super) async fn fetch(
     topic_ids: Vec<Option<TopicId>>,
     counted: Counted<'_>,
 ) -> Vec<FetchedPartition> {
-    let (memory, is_tied) = match counted {
+    let (memory, is_for_kafka) = match counted {
         Counted::Nowhere => (None, false),
         Counted::WhileGathered(memory) => (Some(memory), false),
         Counted::UntilSent(memory) => (Some(memory), true),
@@ -65,7 +65,9 @@ pub(super) async fn fetch(
         call.bounds.min_bytes = call.bounds.min_bytes.min(call.bounds.max_bytes);
         let mut gathering =
             Gathering::new(reads, &call, &topic_ids, memory, std::mem::take(&mut leased));
-        let Err(restart) = gathering.run(until).await else { return gathering.finish(is_tied) };
+        let Err(restart) = gathering.run(until).await else {
+            return gathering.finish(is_for_kafka);
+        };
         // Its records are kept, and the next attempt finds them.
         drop(gathering);
         match restart {

@@ -16,6 +16,7 @@ use tokio::runtime::{self, Handle, RuntimeFlavor};
 use tonic::transport::Channel;
 
 use super::fetch::{Kept, Link, Session, Way};
+use super::pulse::Pulse;
 use crate::errors;
 
 pub(super) type Client = BrokerClient<Channel>;
@@ -44,6 +45,7 @@ struct Known {
     turn: usize,
     /// Each with the runtime that it lives on.
     links: Vec<(runtime::Id, Link)>,
+    pulse: Arc<Pulse>,
 }
 
 impl Nodes {
@@ -70,6 +72,10 @@ impl Nodes {
             known.turn = (known.turn + 1) % known.reads.len();
             known.reads[known.turn].clone()
         })
+    }
+
+    pub(super) fn pulse(&self, image: &Image, id: NodeId) -> Result<Arc<Pulse>, Error> {
+        self.with(image, id, |known| Arc::clone(&known.pulse))
     }
 
     /// To fetch records from a broker. Must be called within a tokio runtime.
@@ -129,7 +135,8 @@ impl Nodes {
         let reads =
             (0..READ_CONNECTIONS).map(|_| open(Purpose::Fetch)).collect::<Result<_, _>>()?;
         let rack = rack.map(str::to_owned);
-        let mut made = Known { endpoint, rack, appends, reads, turn: 0, links: Vec::new() };
+        let (links, pulse) = Default::default();
+        let mut made = Known { endpoint, rack, appends, reads, turn: 0, links, pulse };
         let taken = take(&mut made);
         known.insert(id, made);
         Ok(taken)

@@ -22,6 +22,7 @@ use tonic::{Response, Status};
 use super::nodes::{Client, Nodes};
 use crate::calls::{BrokerStorage, EpochEnd, ListedOffset, OffsetQuery};
 use crate::maintenance::MaintenanceCall;
+use crate::target::Target;
 use crate::{errors, wire};
 
 /// Wait before a call is made again when the metadata says nothing new; doubled every time.
@@ -54,13 +55,11 @@ impl Reads {
         isolation: IsolationLevel,
         reader_epoch: LeaderEpoch,
     ) -> Result<Option<ListedOffset>, Error> {
-        let request = wire::offsets::encode_request(&at, query, isolation, reader_epoch);
-        let time_max = self.leader_wait_max;
-        let found = self.ask_until_led((&at, time_max), errors::is_read_elsewhere, |mut client| {
-            let request = request.clone();
+        let found = self.look_up(&at, |mut client, target| {
+            let request = wire::offsets::encode_request(&target, query, isolation, reader_epoch);
             async move { Ok(client.find_offset(request).await?.into_inner()) }.boxed()
         });
-        Ok(wire::offsets::decode_response(&found.await.map_err(Error::not_applied)?))
+        Ok(wire::offsets::decode_response(&found.await?))
     }
 
     /// Where a leader epoch ends; `None` if the leader's log knows nothing of it.
@@ -69,20 +68,41 @@ impl Reads {
         at: TopicPartition,
         epoch: LeaderEpoch,
         reader_epoch: LeaderEpoch,
+        searches_remote_log: bool,
     ) -> Result<Option<EpochEnd>, Error> {
-        let query = proto::EpochQuery {
-            topic: at.topic.to_string(),
-            partition: at.partition.0,
-            epoch: epoch.0,
-            leader_epoch: reader_epoch.0,
-        };
-        let time_max = self.leader_wait_max;
-        let found = self.ask_until_led((&at, time_max), errors::is_read_elsewhere, |mut client| {
-            let request = proto::FindEpochEndsRequest { partitions: vec![query.clone()] };
+        let found = self.look_up(&at, |mut client, target| {
+            let query = proto::EpochQuery {
+                topic: target.at.topic.to_string(),
+                topic_id: target.wire_topic_id(),
+                partition: target.at.partition.0,
+                epoch: epoch.0,
+                leader_epoch: reader_epoch.0,
+                searches_remote_log,
+            };
+            let request = proto::FindEpochEndsRequest { partitions: vec![query] };
             let asked = async move { client.find_epoch_ends(request).await };
             asked.map(|answer| wire::decode_epoch_end(answer?.into_inner())).boxed()
         });
-        found.await.map_err(Error::not_applied)
+        found.await
+    }
+
+    /// Asks the leader by topic id, so that the answer is of a topic that this node knows by that name, even if the broker's metadata is
+    /// older or newer.
+    async fn look_up<T>(
+        &self,
+        at: &TopicPartition,
+        ask: impl Fn(Client, Target) -> BoxFuture<'static, Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let ask = |image: &Image, node| {
+            let topic_id = image.topic(at.topic.as_str()).map(|topic| topic.id);
+            Ok(ask(self.nodes.reads(image, node)?, Target { at: at.clone(), topic_id }))
+        };
+        let found = self.until_led((at, self.leader_wait_max), errors::is_read_elsewhere, ask);
+        found.await.map_err(|error| match error.code {
+            // The caller has named no id.
+            ErrorCode::UnknownTopicId => errors::unknown_partition(at),
+            _ => error.not_applied(),
+        })
     }
 
     /// See [`super::RoutedBrokers::delete_records`].

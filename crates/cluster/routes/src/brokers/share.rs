@@ -3,7 +3,10 @@
 //! Acknowledgements go to their leaders concurrently. Records are requested from one leader after another, until one has some. Acquired
 //! records never wait for another leader, because their locks are already running.
 
+mod late;
+
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -21,17 +24,22 @@ use thalweg_types::{ErrorCode, GroupId, NodeId, TopicIdPartition, TopicPartition
 use tokio::time::{Instant, sleep, timeout};
 
 use super::RoutedBrokers;
+use super::nodes::Client;
 use super::reads::{ANSWER_TIME_MAX, leader};
 use crate::errors;
 use crate::wire::share as wire;
+use late::{LateAcks, LateResults};
 
 /// A leader answers within 15 s, also when its coordinator does not.
 const SHARE_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// The same leaders, for a caller that itself repeats an acknowledgement which gets `LEADER_NOT_AVAILABLE`. The records of other leaders
-/// then do not wait for it.
-#[derive(Debug, Clone, Copy)]
-pub struct Impatient<'a>(pub &'a RoutedBrokers);
+/// The same leaders, for one worker that itself repeats, in its next call, every acknowledgement which gets `LEADER_NOT_AVAILABLE`. The
+/// records of other leaders then wait neither for a missing leader nor for a [silent](super::pulse) one.
+#[derive(Debug)]
+pub struct Impatient<'a> {
+    brokers: &'a RoutedBrokers,
+    late: LateAcks,
+}
 
 /// A leader, and one of the partitions that it leads.
 type Route = (NodeId, TopicPartition);
@@ -42,10 +50,16 @@ struct Part<T> {
     items: Vec<T>,
 }
 
+/// What a call has asked for.
+struct Items {
+    ack_count: usize,
+    requested: Vec<TopicIdPartition>,
+}
+
 #[async_trait]
 impl Leaders for RoutedBrokers {
     async fn share(&self, call: ShareCall) -> ShareAnswer {
-        self.share_within(call, Impatient::LEADER_WAIT_MAX).await
+        self.share_with(call, None).await
     }
 
     async fn await_share(&self, group: &GroupId, partitions: &[TopicIdPartition], wait: Duration) {
@@ -84,28 +98,33 @@ impl Leaders for RoutedBrokers {
     }
 }
 
-impl Impatient<'_> {
+impl<'a> Impatient<'a> {
     /// How long acknowledgements wait for a new leader. With order by key, the new leader knows the acquired records and can apply them.
     pub const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
     pub const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+    pub fn new(brokers: &'a RoutedBrokers) -> Self {
+        Self { brokers, late: LateAcks::default() }
+    }
 }
 
 #[async_trait]
 impl Leaders for Impatient<'_> {
     async fn share(&self, call: ShareCall) -> ShareAnswer {
-        self.0.share_within(call, Duration::ZERO).await
+        self.brokers.share_with(call, Some(&self.late)).await
     }
 
     async fn await_share(&self, group: &GroupId, partitions: &[TopicIdPartition], wait: Duration) {
-        self.0.await_share(group, partitions, wait).await;
+        self.brokers.await_share(group, partitions, wait).await;
     }
 }
 
 impl RoutedBrokers {
-    async fn share_within(
+    /// `late` is that of an [`Impatient`] caller.
+    async fn share_with(
         &self,
         ShareCall { group, acknowledgements, acquire }: ShareCall,
-        leader_wait_max: Duration,
+        late: Option<&LateAcks>,
     ) -> ShareAnswer {
         let mut answer = ShareAnswer {
             ack_results: vec![Ok(()); acknowledgements.len()],
@@ -135,11 +154,17 @@ impl RoutedBrokers {
             .collect();
         answer.budget = acquire.map(|acquire| acquire.budget).unwrap_or_default();
 
+        let (mut pending, until) = match late {
+            Some(late) => (late.answer(&acknowledgements, &mut answer.ack_results), Instant::now()),
+            None => ((0..acknowledgements.len()).collect(), Instant::now() + Impatient::LEADER_WAIT_MAX),
+        };
+        // A worker with a single leader has nothing better to do than to wait for it.
+        let late = late.filter(|_| acquires.len() != 1);
+
         // If all acknowledgements go to one leader, they travel in the call that acquires records there, so that both share one store.
-        let (mut pending, until) =
-            ((0..acknowledgements.len()).collect::<Vec<_>>(), Instant::now() + leader_wait_max);
         while !pending.is_empty() {
-            self.acknowledge(&group, &acknowledgements, &pending, &mut acquires, &mut answer).await;
+            self.acknowledge(&group, &acknowledgements, &pending, &mut acquires, &mut answer, late)
+                .await;
             pending.retain(|index| {
                 answer.ack_results[*index]
                     .as_ref()
@@ -158,7 +183,7 @@ impl RoutedBrokers {
                 acknowledgements: Vec::new(),
                 acquire: Some(acquire),
             };
-            add_acquisitions(&mut answer, self.share_at(&route, call).await);
+            add_acquisitions(&mut answer, self.share_at(&route, call, late.is_some()).await.0);
         }
         answer
     }
@@ -202,6 +227,7 @@ impl RoutedBrokers {
         pending: &[usize],
         acquires: &mut Vec<(Route, AcquireRequest)>,
         answer: &mut ShareAnswer,
+        late: Option<&LateAcks>,
     ) {
         let indexes = pending.iter().map(|index| (acknowledgements[*index].at, *index));
         let parts = split(&self.feed.image(), indexes, |index, error| {
@@ -218,9 +244,13 @@ impl RoutedBrokers {
             self.share_at(
                 &part.route,
                 ShareCall { group: group.clone(), acknowledgements, acquire: acquire.take() },
+                late.is_some(),
             )
         });
-        for (part, mut answered) in parts.iter().zip(join_all(calls).await) {
+        for (part, (mut answered, results)) in parts.iter().zip(join_all(calls).await) {
+            if let Some((late, results)) = late.zip(results) {
+                late.add(part.items.iter().map(|index| &acknowledgements[*index]), &results);
+            }
             for (index, result) in part.items.iter().zip(answered.ack_results.drain(..)) {
                 answer.ack_results[*index] = result;
             }
@@ -229,40 +259,69 @@ impl RoutedBrokers {
     }
 
     /// Calls one leader. If the call fails, each of its items gets the error.
-    async fn share_at(&self, (node, at): &Route, call: ShareCall) -> ShareAnswer {
-        let ack_count = call.acknowledgements.len();
-        let requested: Vec<_> = call
-            .acquire
-            .iter()
-            .flat_map(|acquire| &acquire.partitions)
-            .map(|requested| requested.at)
-            .collect();
-        let asking = async {
-            let mut client = self.reads.nodes.reads(&self.feed.image(), *node)?;
-            let response = timeout(SHARE_TIME_MAX, client.share(wire::encode_call(call))).await;
-            wire::decode_answer(
-                response.map_err(|_| Error::timed_out(SHARE_TIME_MAX))??.into_inner(),
-                ack_count,
-            )
+    ///
+    /// With `leaves_silent`, it also fails if the leader is silent. A call that was under way by then has [late] results.
+    async fn share_at(
+        &self,
+        (node, at): &Route,
+        call: ShareCall,
+        leaves_silent: bool,
+    ) -> (ShareAnswer, Option<LateResults>) {
+        let (items, nodes) = (Items::of(&call), &self.reads.nodes);
+        let way = self.feed.with_image(|image| {
+            Ok::<_, Error>((nodes.reads(image, *node)?, nodes.pulse(image, *node)?))
+        });
+        let (client, pulse) = match way {
+            Ok((_, pulse)) if leaves_silent && pulse.is_silent() => {
+                return (items.failed(&late::silent()), None);
+            }
+            Ok(way) => way,
+            Err(error) => return (items.answer(Err(error)), None),
         };
-        let answered = tokio::select! {
-            answered = asking => answered,
+        let (group, member_id) = (call.group.clone(), call.acquire.as_ref().map(|it| it.member_id));
+        let mut asking = Box::pin(ask(client, call));
+        tokio::select! {
+            biased;
+            answered = &mut asking => return (items.answer(answered), None),
             // The former leader may have applied the acknowledgements, so they are not sent again.
-            () = self.reads.moved(at, *node) => Err(Error::new(ErrorCode::NetworkException, format!("{at} got a new leader")).outcome_unknown()),
-        };
+            () = self.reads.moved(at, *node) => {
+                let error = Error::new(ErrorCode::NetworkException, format!("{at} got a new leader"));
+                return (items.answer(Err(error.outcome_unknown())), None);
+            }
+            () = pulse.silence(&self.reads, *node), if leaves_silent => {}
+        }
+        let (failed, results) = (items.failed(&late::silent()), LateResults::default());
+        let (client, late_results) = (self.client(*node), Arc::clone(&results));
+        nodes.runtime.spawn(async move {
+            let answer = items.answer(asking.await);
+            let unwanted = member_id.map(|it| late::withdrawals(&answer, it)).unwrap_or_default();
+            late_results.get_or_init(|| answer.ack_results);
+            if let (Ok(client), false) = (client, unwanted.is_empty()) {
+                // If this fails, their locks expire.
+                let _ = ask(client, ShareCall { group, acknowledgements: unwanted, acquire: None }).await;
+            }
+        });
+        (failed, Some(results))
+    }
+}
+
+impl Items {
+    fn of(call: &ShareCall) -> Self {
+        let requested = call.acquire.iter().flat_map(|acquire| &acquire.partitions);
+        Self {
+            ack_count: call.acknowledgements.len(),
+            requested: requested.map(|requested| requested.at).collect(),
+        }
+    }
+
+    fn answer(&self, answered: Result<ShareAnswer, Error>) -> ShareAnswer {
         let mut answer = answered.unwrap_or_else(|error| {
             let code = if errors::is_misrouted(&error) {
                 ErrorCode::LeaderNotAvailable
             } else {
                 error.code
             };
-            let error = ShareError::new(code, error.message);
-            let acquisitions = requested.into_iter().map(|at| (at, Err(error.clone()))).collect();
-            ShareAnswer {
-                ack_results: vec![Err(error); ack_count],
-                acquisitions,
-                ..ShareAnswer::default()
-            }
+            self.failed(&ShareError::new(code, error.message))
         });
         let errors = answer.ack_results.iter_mut().filter_map(|it| it.as_mut().err());
         errors
@@ -270,6 +329,21 @@ impl RoutedBrokers {
             .for_each(hide_leader_change);
         answer
     }
+
+    fn failed(&self, error: &ShareError) -> ShareAnswer {
+        ShareAnswer {
+            ack_results: vec![Err(error.clone()); self.ack_count],
+            acquisitions: self.requested.iter().map(|at| (*at, Err(error.clone()))).collect(),
+            ..ShareAnswer::default()
+        }
+    }
+}
+
+async fn ask(mut client: Client, call: ShareCall) -> Result<ShareAnswer, Error> {
+    let ack_count = call.acknowledgements.len();
+    let response = timeout(SHARE_TIME_MAX, client.share(wire::encode_call(call))).await;
+    let response = response.map_err(|_| Error::timed_out(SHARE_TIME_MAX))??;
+    wire::decode_answer(response.into_inner(), ack_count)
 }
 
 /// Groups the items by leader, in the order in which the leaders first appear.

@@ -12,7 +12,7 @@ use thalweg_rpc::{Error, MESSAGE_BYTES_MAX};
 use thalweg_types::{AbortedRange, ErrorCode, LeaderEpoch, Offset, ProducerId};
 
 use super::{decode_isolation, decode_refusal, decode_target, encode_isolation, encode_refusal};
-use crate::fetched::Fetched;
+use crate::fetched::{Certainty, Fetched};
 use crate::target::Target;
 
 /// The gRPC method. Both sides bypass the generated code, which would copy the records.
@@ -226,7 +226,9 @@ fn decode_piece(answer: &mut Option<Result<Fetched, Error>>, piece: proto::Fetch
                 last_stable_offset: Offset(piece.last_stable_offset),
                 log_start_offset: Offset(piece.log_start_offset),
                 erased_to: Offset(piece.erased_to),
+                clean_to: Offset(piece.clean_to),
                 last_epoch: piece.last_epoch.map_or(LeaderEpoch::NONE, LeaderEpoch),
+                certainty: decode_certainty(piece.certainty),
                 batches: piece.batches,
                 aborted: piece.aborted.into_iter().map(decode_aborted).collect(),
                 read_at: None,
@@ -239,6 +241,22 @@ fn decode_piece(answer: &mut Option<Result<Fetched, Error>>, piece: proto::Fetch
 fn verify(batches: &[u8]) -> Result<(), BatchError> {
     Batches::new(batches)
         .try_for_each(|it| it.and_then(|(header, batch)| verify_crc(batch, &header)))
+}
+
+fn encode_certainty(certainty: Certainty) -> proto::EndCertainty {
+    match certainty {
+        Certainty::Sure => proto::EndCertainty::Unspecified,
+        Certainty::InDoubt => proto::EndCertainty::InDoubt,
+        Certainty::Behind => proto::EndCertainty::Behind,
+    }
+}
+
+fn decode_certainty(value: i32) -> Certainty {
+    match proto::EndCertainty::try_from(value) {
+        Ok(proto::EndCertainty::Unspecified) => Certainty::Sure,
+        Ok(proto::EndCertainty::InDoubt) | Err(_) => Certainty::InDoubt,
+        Ok(proto::EndCertainty::Behind) => Certainty::Behind,
+    }
 }
 
 fn encode_aborted(range: AbortedRange) -> proto::AbortedRange {
@@ -279,7 +297,9 @@ impl Pieces {
             last_stable_offset: fetched.last_stable_offset.0,
             log_start_offset: fetched.log_start_offset.0,
             erased_to: fetched.erased_to.0,
+            clean_to: fetched.clean_to.0,
             last_epoch: Some(fetched.last_epoch.0).filter(|epoch| *epoch >= 0),
+            certainty: encode_certainty(fetched.certainty).into(),
             batches,
             refusal: None,
             aborted: std::mem::take(&mut aborted),
@@ -358,7 +378,9 @@ mod tests {
             last_stable_offset: Offset(8),
             log_start_offset: Offset(7),
             erased_to: Offset(6),
+            clean_to: Offset(4),
             last_epoch: LeaderEpoch(5),
+            certainty: Certainty::Behind,
             batches: vec![batch(PIECE_BYTES), batch(1)],
             aborted: vec![AbortedRange {
                 producer_id: ProducerId(1),

@@ -2,21 +2,23 @@
 
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_rpc::Error;
-use thalweg_types::{IsolationLevel, LeaderEpoch, Offset, Timestamp, TopicPartition};
+use thalweg_types::{IsolationLevel, LeaderEpoch, Offset, Timestamp};
 
-use super::{decode_isolation, decode_partition, encode_isolation};
+use super::{decode_isolation, decode_target, encode_isolation};
 use crate::calls::{ListedOffset, OffsetQuery};
+use crate::target::Target;
 
 pub(crate) fn encode_request(
-    at: &TopicPartition,
+    target: &Target,
     query: OffsetQuery,
     isolation: IsolationLevel,
     reader_epoch: LeaderEpoch,
 ) -> proto::FindOffsetRequest {
     let (place, timestamp) = offset_place(query);
     proto::FindOffsetRequest {
-        topic: at.topic.to_string(),
-        partition: at.partition.0,
+        topic: target.at.topic.to_string(),
+        topic_id: target.wire_topic_id(),
+        partition: target.at.partition.0,
         place: place.into(),
         timestamp_ms: timestamp.0,
         isolation_level: encode_isolation(isolation).into(),
@@ -27,9 +29,9 @@ pub(crate) fn encode_request(
 /// The epoch is the leader epoch that the reader expects.
 pub fn decode_request(
     request: &proto::FindOffsetRequest,
-) -> Result<(TopicPartition, OffsetQuery, IsolationLevel, LeaderEpoch), Error> {
+) -> Result<(Target, OffsetQuery, IsolationLevel, LeaderEpoch), Error> {
     Ok((
-        decode_partition(&request.topic, request.partition)?,
+        decode_target(&request.topic, request.partition, &request.topic_id)?,
         offset_query(request)?,
         decode_isolation(request.isolation_level)?,
         request.leader_epoch.map_or(LeaderEpoch::NONE, LeaderEpoch),

@@ -67,8 +67,8 @@ async fn a_tombstone_stays_for_its_retention_and_a_clean_remote_log_is_left_alon
         leader.log.write(key, value);
     }
     leader.upload_all().await;
-    for (now, offsets, rewrite_count) in
-        [(0, &[1, 2][..], 1), (999, &[1, 2], 1), (1_000, &[2], 2), (9_000, &[2], 2)]
+    for (now, offsets, rewrite_count, erased_to) in
+        [(0, &[1, 2][..], 1, 0), (999, &[1, 2], 1, 0), (1_000, &[2], 2, 2), (9_000, &[2], 2, 2)]
     {
         leader.now = Timestamp(now);
         leader.compact_all().await;
@@ -79,6 +79,35 @@ async fn a_tombstone_stays_for_its_retention_and_a_clean_remote_log_is_left_alon
             (offsets, rewrite_count),
             "at {now}"
         );
+        let fact = leader.remote_log;
+        assert_eq!((fact.clean_to, fact.erased_to), (Offset(3), Offset(erased_to)), "at {now}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_leader_epoch_ends_where_it_did_before_its_records_were_compacted() {
+    for seed in seeds() {
+        let (mut leader, mut ends) = (Leader::new(seed), Vec::new());
+        // Only the odd epochs have records.
+        for _ in 0..6 {
+            leader.fail_over();
+            let count = leader.random.random_range(1..30);
+            leader.append(count);
+            leader.log.write(0, Some(b"last"));
+            leader.upload_all().await;
+            ends.push((leader.log.epoch, leader.remote_log.end));
+            leader.fail_over();
+        }
+        for start in [Offset::ZERO, ends[1].1] {
+            leader.remote_log.start = start;
+            for epoch in (0..13).map(LeaderEpoch) {
+                let floor = ends.iter().rfind(|it| it.0 <= epoch && it.1 > start);
+                let found = leader.tiered_storage.epoch_end(ID, &leader.remote_log, epoch).await;
+                let found = found.map(|it| (it.epoch, it.end_offset)).unwrap();
+                assert_eq!(found, floor.copied().unwrap_or((epoch, start)), "seed {seed}");
+            }
+            leader.compact_all().await;
+        }
     }
 }
 

@@ -1,8 +1,10 @@
 //! The log's compaction state, where it changes without a swap: a follower adopts its leader's marks, or a new leader rebases its own.
 
+use std::sync::atomic::Ordering;
+
 use thalweg_log_core::PartitionLog;
 use thalweg_log_core::compaction::{Adoption, State};
-use thalweg_types::LeaderEpoch;
+use thalweg_types::{LeaderEpoch, Offset};
 
 use super::{Files, Log};
 use crate::error::{StorageError, WriteError};
@@ -11,6 +13,11 @@ use crate::swap;
 impl Log {
     pub fn compaction(&self) -> State {
         self.inspect(PartitionLog::compaction)
+    }
+
+    /// Tombstones and markers below this offset may be missing. It takes no lock, and covers every read that has returned.
+    pub fn erased_to(&self) -> Offset {
+        Offset(self.erased_to.load(Ordering::Acquire))
     }
 
     /// Does what a compacted leader requires of this follower, durably on return. Errors and waiting as for [`Log::restart`].
@@ -32,7 +39,13 @@ impl Log {
 
     /// Takes over the state that recovery found.
     pub(crate) fn restore_compaction(&self, state: State) {
-        self.state.lock().core.set_compaction(state);
+        self.set_compaction(&mut self.state.lock().core, state);
+    }
+
+    /// `core` is this log's, under its lock.
+    pub(super) fn set_compaction(&self, core: &mut PartitionLog, state: State) {
+        core.set_compaction(state);
+        self.erased_to.store(state.marks.erased_to.0, Ordering::Release);
     }
 
     /// Before this log leads in `epoch`. Waits for the disk only if an unclean election has chosen an unfinished copy.
@@ -66,7 +79,7 @@ impl Log {
                 .ballast
                 .spend_on(|| swap::store(self.place(), state))
                 .map_err(|error| self.shared.classify("store the compaction state", error))?;
-            self.state.lock().core.set_compaction(state);
+            self.set_compaction(&mut self.state.lock().core, state);
         }
         Ok(())
     }

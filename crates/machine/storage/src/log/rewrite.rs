@@ -213,7 +213,7 @@ impl Rewrite {
             state.segments.insert(facts.base_offset, Arc::new(segment));
         }
         state.core.replace_segments(&self.finished);
-        state.core.set_compaction(compaction);
+        log.set_compaction(&mut state.core, compaction);
         // Otherwise a reader could get a deleted value from memory, and then no tombstone from the disk.
         state.tail.evict_below_offset(end, &log.shared.tail_budget);
     }

@@ -1,7 +1,8 @@
-//! Offset look-ups: the ends of a log and of its remote log, and records by time.
+//! Offset look-ups: the ends of a log and of its remote log, the ends of leader epochs, and records by time.
 
 use std::sync::Arc;
 
+use thalweg_log_core::EpochEnd;
 use thalweg_routes::{ListedOffset, OffsetQuery};
 use thalweg_types::{IsolationLevel, LeaderEpoch, Offset, RemoteLog, Timestamp};
 
@@ -31,7 +32,7 @@ pub(crate) async fn list_offset_in(
     query: OffsetQuery,
     isolation: IsolationLevel,
 ) -> Result<Option<ListedOffset>, FetchError> {
-    if view.is_leaders && !view.is_current && query != OffsetQuery::Earliest {
+    if view.is_leaders && !view.is_current() && query != OffsetQuery::Earliest {
         return Err(NotCurrent.into());
     }
     let (end, local_start) = (readable_end(&view, isolation), view.offsets.log_start());
@@ -69,6 +70,25 @@ pub(crate) async fn list_offset_in(
         None => search_log(partition, time).await?,
     };
     Ok(found.filter(|found| found.offset < end))
+}
+
+/// Like [`Partition::epoch_end`], but an epoch from before the local log is looked for in the remote log.
+///
+/// The local log can only say that such an epoch ends at its start or earlier. So a reader would not notice that its last records were
+/// replaced, once the new ones have left the disk.
+pub(crate) async fn search_epoch_end(
+    partition: &Partition,
+    epoch: LeaderEpoch,
+    reader_epoch: LeaderEpoch,
+) -> Result<Option<EpochEnd>, FetchError> {
+    let Some(local) = partition.epoch_end(epoch, reader_epoch)? else { return Ok(None) };
+    let oldest = partition.log().inspect(|log| log.epochs().entries().first().copied());
+    let has_left = |it: &RemoteLog| {
+        it.has_records() && oldest.is_some_and(|oldest| oldest.epoch > epoch)
+    };
+    let Some(remote_log) = partition.remote_log().filter(has_left) else { return Ok(Some(local)) };
+    let remote = tiered_storage_of(partition)?.epoch_end(partition.id(), &remote_log, epoch).await;
+    remote.map(Some).map_err(|error| FetchError::RemoteLog(error.to_string()))
 }
 
 /// The first record at or after `time`; without one, the first with the largest timestamp.

@@ -273,6 +273,44 @@ async fn an_answer_is_no_larger_than_memory_allows_and_holds_its_share_until_it_
 }
 
 #[tokio::test]
+async fn a_read_tells_of_the_tombstones_that_were_erased_while_it_was_under_way() {
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
+    let log = partition.log();
+    let mut config = log.config();
+    config.cleanup_policy = CleanupPolicy { delete: false, compact: true };
+    config.compaction.delete_retention_ms = 0;
+    log.configure(config);
+    let cleaner = CleanerConfig { scope: CleanerScope::Everything, ..CleanerConfig::default() };
+    fixture.log_dir.configure_cleaner(cleaner);
+    for (key, value) in [(b"a", Some(&b"old"[..])), (b"a", None), (b"b", Some(b"last"))] {
+        let mut builder = BatchBuilder::new(CompressionType::None);
+        builder.push(Timestamp(1_000), Some(key), value, &[]).unwrap();
+        let batch = builder.finish().unwrap();
+        let produced = checked(&batch);
+        partition.append(batch, &produced, Acks::All, None, None).unwrap();
+    }
+    fixture.log_dir.step_flush().unwrap();
+    let call = call(&partition, 1);
+    let found = scan(&call, call.bounds.max_bytes, None);
+
+    let began = Instant::now();
+    while log.erased_to() == Offset::ZERO {
+        assert!(began.elapsed() < Duration::from_secs(60), "{:?}", log.compaction());
+        log.request_compaction();
+        fixture.log_dir.step_flush().unwrap();
+        fixture.log_dir.step_write_behind().unwrap();
+        fixture.log_dir.step_clean();
+    }
+
+    let overtaken = load_all(&call, None, found).await.remove(0).unwrap();
+    assert_eq!((overtaken.erased_to, overtaken.clean_to), (Offset(2), Offset(0)));
+    let fetched = only(call).await.unwrap();
+    assert_eq!((fetched.erased_to, fetched.clean_to), (Offset(2), Offset(3)));
+    assert_eq!((base_offsets(&fetched), fetched.last_epoch), (vec![2], LeaderEpoch(1)));
+}
+
+#[tokio::test]
 async fn a_committed_read_that_compaction_overtakes_is_made_again() {
     let fixture = Fixture::stepped();
     let partition = fixture.leading();

@@ -107,7 +107,7 @@ fn describe_one(partition: &Partition) -> Result<proto::Log, Refusal> {
     // The epoch is read first. A caller who finds the one of a demotion then knows that no client can have written after these offsets.
     let epoch = partition.mirror().map_or(0, |mirror| mirror.epoch);
     let view = partition.view(LeaderEpoch::NONE).map_err(FetchError::from)?;
-    if !view.is_current {
+    if !view.is_current() {
         return Err(FetchError::from(NotCurrent).into());
     }
     Ok(proto::Log {

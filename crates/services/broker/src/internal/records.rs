@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use thalweg_proto::internal::broker::v1 as proto;
-use thalweg_routes::wire;
+use thalweg_routes::{Target, wire};
 use thalweg_rpc::Error;
-use thalweg_types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
 
 use super::convert;
-use crate::broker::{Broker, TopicRef};
+use crate::broker::Broker;
 use crate::deletion::delete_records;
 use crate::error::{DeleteRecordsError, FetchError};
+use crate::fetch::search_epoch_end;
 
 /// Most partitions in one call.
 const PARTITIONS_MAX: usize = 10_000;
@@ -18,21 +19,18 @@ const PARTITIONS_MAX: usize = 10_000;
 /// Reported in place of an offset that is not known.
 const NO_OFFSET: i64 = -1;
 
-pub(super) fn epoch_ends(
+pub(super) async fn epoch_ends(
     broker: &Broker,
     request: proto::FindEpochEndsRequest,
 ) -> Result<proto::FindEpochEndsResponse, Error> {
     check_count(request.partitions.len())?;
     let mut partitions = Vec::with_capacity(request.partitions.len());
     for wanted in request.partitions {
-        let at = wire::decode_partition(&wanted.topic, wanted.partition)?;
-        partitions.push(match epoch_end(broker, &at, &wanted) {
-            Ok(found) => found,
-            Err(error) => proto::EpochEnd {
-                refusal: Some(wire::encode_refusal(&convert::unreadable(broker, &error, &at))),
-                ..NOTHING_KNOWN
-            },
-        });
+        let target = wire::decode_target(&wanted.topic, wanted.partition, &wanted.topic_id)?;
+        partitions.push(epoch_end(broker, &target, &wanted).await.unwrap_or_else(|error| {
+            let error = convert::unreadable(broker, &error, &target.at);
+            proto::EpochEnd { refusal: Some(wire::encode_refusal(&error)), ..NOTHING_KNOWN }
+        }));
     }
     Ok(proto::FindEpochEndsResponse { partitions })
 }
@@ -40,14 +38,18 @@ pub(super) fn epoch_ends(
 const NOTHING_KNOWN: proto::EpochEnd =
     proto::EpochEnd { epoch: LeaderEpoch::NONE.0, end_offset: NO_OFFSET, refusal: None };
 
-fn epoch_end(
+async fn epoch_end(
     broker: &Broker,
-    at: &TopicPartition,
+    target: &Target,
     wanted: &proto::EpochQuery,
 ) -> Result<proto::EpochEnd, FetchError> {
-    let partition = broker.partition(&TopicRef::Name(at.topic.as_str()), at.partition)?;
-    let reader_epoch = LeaderEpoch(wanted.leader_epoch);
-    let end = partition.epoch_end(LeaderEpoch(wanted.epoch), reader_epoch)?;
+    let partition = convert::find(broker, target)?;
+    let (epoch, reader_epoch) = (LeaderEpoch(wanted.epoch), LeaderEpoch(wanted.leader_epoch));
+    let end = if wanted.searches_remote_log {
+        search_epoch_end(&partition, epoch, reader_epoch).await?
+    } else {
+        partition.epoch_end(epoch, reader_epoch)?
+    };
     Ok(end.map_or(NOTHING_KNOWN, |end| proto::EpochEnd {
         epoch: end.epoch.0,
         end_offset: end.end_offset.0,

@@ -44,7 +44,7 @@ impl Partition {
     /// for the disk. With a remote log it only checks `to`, and [`Self::move_remote_log_start`] makes the move.
     pub(crate) fn delete_records(&self, to: Offset) -> Result<Offset, DeleteRecordsError> {
         let view = self.view(LeaderEpoch::NONE)?;
-        if !view.is_current {
+        if !view.is_current() {
             return Err(NotCurrent.into());
         }
         if self.name().topic.is_internal() {

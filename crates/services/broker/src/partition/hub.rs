@@ -19,7 +19,8 @@ use thalweg_backup::Backups;
 use thalweg_env::Clock;
 use thalweg_metadata_core::config::BrokerConfig;
 use thalweg_metadata_core::{
-    Image, LOG_START_LEVEL, LogStartProposal, RemoteLogProposal, StaticConfigs, THALWEG_VERSION,
+    Image, LOG_START_LEVEL, LogStartProposal, REMOTE_ERASURE_LEVEL, RemoteLogProposal,
+    StaticConfigs, THALWEG_VERSION,
 };
 use thalweg_replication_core::{Fitness, Identity, Proposal, Replica, Timing};
 use thalweg_storage::CleanerConfig;
@@ -84,6 +85,7 @@ struct Configs {
     /// How fast moves may copy to each broker.
     followers: HashMap<NodeId, u64>,
     commits_log_starts: bool,
+    commits_remote_erasures: bool,
 }
 
 impl PartitionHub {
@@ -141,13 +143,23 @@ impl PartitionHub {
         let defaults = StaticConfigs::default();
         let rate = |id| BrokerConfig::resolve(image, id, &defaults).follower_catch_up_rate;
         let followers = image.nodes().map(|node| (node.id, rate(node.id))).collect();
-        let commits_log_starts = image.feature_level(THALWEG_VERSION) >= LOG_START_LEVEL;
-        self.configs.store(Arc::new(Configs { own, followers, commits_log_starts }));
+        let level = image.feature_level(THALWEG_VERSION);
+        self.configs.store(Arc::new(Configs {
+            own,
+            followers,
+            commits_log_starts: level >= LOG_START_LEVEL,
+            commits_remote_erasures: level >= REMOTE_ERASURE_LEVEL,
+        }));
     }
 
     /// Whether the cluster's feature version allows R22.
     pub(super) fn commits_log_starts(&self) -> bool {
         self.configs.load().commits_log_starts
+    }
+
+    /// See [`REMOTE_ERASURE_LEVEL`].
+    pub(super) fn commits_remote_erasures(&self) -> bool {
+        self.configs.load().commits_remote_erasures
     }
 
     /// The rate limit of moves to a follower, in bytes per second.

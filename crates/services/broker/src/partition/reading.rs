@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use thalweg_log_core::{EpochEnd, LogOffsets, PartitionLog};
 use thalweg_metadata_core::LogHolding;
 use thalweg_replication_core::Fitness;
+use thalweg_routes::Certainty;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 
@@ -24,10 +25,21 @@ pub(crate) struct View {
     pub(crate) start: Offset,
     /// Records below this offset are read from the remote log.
     pub(crate) local_from: Offset,
-    /// The high watermark is at least as high as any that an earlier leader has reported (R3).
-    pub(crate) is_current: bool,
+    /// Of the last offset below the high watermark.
+    pub(crate) last_epoch: LeaderEpoch,
+    /// These two are as in [`thalweg_routes::Fetched`], for the log and its remote log together.
+    pub(crate) clean_to: Offset,
+    pub(crate) erased_to: Offset,
+    pub(crate) certainty: Certainty,
     /// False for a follower's view, which may be behind the leader's.
     pub(crate) is_leaders: bool,
+}
+
+impl View {
+    /// Whether the high watermark is at least as high as any that another leader has reported (R3).
+    pub(crate) fn is_current(&self) -> bool {
+        self.certainty == Certainty::Sure
+    }
 }
 
 impl Partition {
@@ -53,15 +65,40 @@ impl Partition {
                 return Err(NotLeading::UnknownEpoch { given: reader_epoch, current: epoch });
             }
         }
-        let is_current = inner.replica.true_high_watermark().is_some();
+        let certainty = match inner.replica.as_leader() {
+            Some(_) if inner.replica.true_high_watermark().is_some() => Certainty::Sure,
+            Some(it) if it.high_watermark() < it.epoch_start_offset() => Certainty::Behind,
+            _ => Certainty::InDoubt,
+        };
         let is_leaders = following.is_none();
         if !is_leaders {
             self.hub.note_follower_read();
         }
-        let offsets = self.log.offsets();
+        let (offsets, committed, compaction) = self.log.inspect(|log| {
+            let offsets = log.offsets();
+            (offsets, log.epochs().ending_at(offsets.high_watermark()), log.compaction())
+        });
+        let (mut last_epoch, mut clean_to, mut erased_to) =
+            (committed.epoch, compaction.clean_end, compaction.marks.erased_to);
+        if let Some(remote_log) = inner.remote_log() {
+            (clean_to, erased_to) = (remote_log.clean_to, erased_to.max(remote_log.erased_to));
+            if last_epoch == LeaderEpoch::NONE && remote_log.end == committed.end_offset {
+                last_epoch = remote_log.end_epoch;
+            }
+        }
         let start = inner.visible_start(offsets.log_start());
         let local_from = inner.read_locally_from(offsets.log_start());
-        Ok(View { epoch, offsets, start, local_from, is_current, is_leaders })
+        Ok(View {
+            epoch,
+            offsets,
+            start,
+            local_from,
+            last_epoch,
+            clean_to,
+            erased_to,
+            certainty,
+            is_leaders,
+        })
     }
 
     /// As the leader: the replica among `nodes` to which a reader at `offset` is redirected. It is the in-sync one with the longest log, if

@@ -57,7 +57,7 @@ async fn a_leader_in_doubt_does_not_acknowledge_alone_until_its_lease_is_renewed
     fixture.log_dir.step_flush().unwrap();
     tokio::task::yield_now().await;
     assert!(!waiting.is_finished());
-    assert!(!partition.view(LeaderEpoch::NONE).unwrap().is_current);
+    assert!(!partition.view(LeaderEpoch::NONE).unwrap().is_current());
 
     partition.hub.lease.confirm(Moment(u64::MAX / 2));
     let next_look = partition.hub.deadlines.first().unwrap();

@@ -193,8 +193,14 @@ impl Partition {
     pub(crate) async fn commit_remote_log(
         &self,
         epoch: LeaderEpoch,
-        remote_log: RemoteLog,
+        mut remote_log: RemoteLog,
     ) -> Result<(), Error> {
+        if self.hub.commits_remote_erasures() {
+            // This log may have been compacted before it was tiered. A replica that begins at the remote log's end would not learn of that.
+            remote_log.erased_to = remote_log.erased_to.max(self.log.erased_to());
+        } else {
+            (remote_log.clean_to, remote_log.erased_to) = (Offset::ZERO, Offset::ZERO);
+        }
         let mut changes = self.remote_log_changes.subscribe();
         let proposal = RemoteLogProposal { id: self.id, leader_epoch: epoch, remote_log };
         self.hub.remote_log_proposals.commit(proposal).await?;
@@ -243,7 +249,7 @@ impl Partition {
 
     /// `None` if the topic is not tiered.
     pub(crate) fn remote_log(&self) -> Option<RemoteLog> {
-        self.inner.lock().tiered.as_ref().map(|tiered| tiered.remote_log)
+        self.inner.lock().remote_log().copied()
     }
 
     pub(crate) fn take_leader_job(&self) -> Option<(LeaderJob, JobAnswer)> {
@@ -305,6 +311,10 @@ impl PartitionInner {
             Role::Follower(follower) => follower.is_following(),
             Role::Idle { .. } => false,
         }
+    }
+
+    pub(super) fn remote_log(&self) -> Option<&RemoteLog> {
+        self.tiered.as_ref().map(|tiered| &tiered.remote_log)
     }
 
     /// The log start that clients see.

@@ -45,6 +45,7 @@ pub(super) struct Worker<'a> {
     /// The member id of the last exchange. Each exchange uses the next number: see `token.rs`.
     pub(super) member_id: ShareMemberId,
     fetcher: ShareFetcher,
+    impatient: Impatient<'a>,
     line: Line<'a>,
     outlet: &'a Outlet,
     memory: Memory,
@@ -91,6 +92,7 @@ impl<'a> Worker<'a> {
             shared,
             context,
             fetcher: ShareFetcher::new(group.clone(), member_id.0),
+            impatient: Impatient::new(shared.broker.routed()),
             line: shared.idle_workers.line(&group, &topics),
             group,
             topics,
@@ -123,10 +125,10 @@ impl<'a> Worker<'a> {
         let budget =
             FetchBudget { records_max, bytes_max, is_exact: true, ..FetchBudget::default() };
         let answer = {
-            let (leaders, acknowledgements) = (Impatient(leaders), pending_acks.take_valid());
+            let (leaders, acknowledgements) = (&self.impatient, pending_acks.take_valid());
             let asked = (self.member_id, budget);
             let mut answer =
-                pin!(self.fetcher.exchange(&leaders, acknowledgements, asked, |_| Ok(())));
+                pin!(self.fetcher.exchange(leaders, acknowledgements, asked, |_| Ok(())));
             match timeout(TURN_TIME_MAX, &mut answer).await {
                 Ok(answer) => answer,
                 Err(_) => {

@@ -255,7 +255,8 @@ impl<'a, 'm> Gathering<'a, 'm> {
             if part.stage != Stage::Due {
                 continue;
             }
-            let rack = if part.needs_leader { "" } else { &self.call.rack };
+            let wants_records = part.wants_records();
+            let rack = if part.needs_leader || !wants_records { "" } else { &self.call.rack };
             match router.route(&part.target, rack) {
                 Ok(route) => part.follow(route, &self.reads.nodes.kept),
                 Err(error) => {
@@ -268,7 +269,11 @@ impl<'a, 'm> Gathering<'a, 'm> {
             // A partition with records is probably busy, so it is watched only if the reader wants more.
             if self.waits && part.is_confirmed && (part.bytes > 0 || !part.is_at_end()) {
                 part.stage = Stage::Behind;
-            } else if !self.waits || part.bytes > 0 || !watch(part, &self.inbox, index) {
+            } else if !self.waits
+                || !wants_records
+                || part.bytes > 0
+                || !watch(part, &self.inbox, index)
+            {
                 assign(&mut shares, part, index);
             }
         }
@@ -339,12 +344,14 @@ impl<'a, 'm> Gathering<'a, 'm> {
     // ------------------------------------------------------------------- The answer
 
     /// The results in the order of the call, within its bounds: the first batch is answered in any case. The rest is kept.
-    /// With `is_tied`, the results take their memory with them.
-    pub(super) fn finish(mut self, is_tied: bool) -> Vec<FetchedPartition> {
+    /// For Kafka's clients, the results take their memory with them, and their ends are not checked.
+    pub(super) fn finish(mut self, is_for_kafka: bool) -> Vec<FetchedPartition> {
         let leased_bytes = self.memory.map_or(usize::MAX, |_| self.leased_bytes);
         let (mut left_bytes, mut is_first) = (self.call.bounds.max_bytes.min(leased_bytes), true);
         let answer = |part: &mut Part| {
-            let result = match part.error.take() {
+            let unsure = || part.found.check_end(&part.wanted, &self.call.bounds).err();
+            let unsure = if is_for_kafka { None } else { unsure() };
+            let result = match part.error.take().map(|error| *error).or(unsure) {
                 Some(error) => Err(errors::for_clients(error.not_applied())),
                 // Kept records are delivered even without the broker's word, or a slow broker's partitions would never advance.
                 None if !part.is_confirmed && part.bytes == 0 => Err(unanswered(&part.target.at)),
@@ -367,7 +374,7 @@ impl<'a, 'm> Gathering<'a, 'm> {
             FetchedPartition { topic, partition, result, origin }
         };
         let mut answers: Vec<_> = self.parts.iter_mut().map(answer).collect();
-        if !is_tied {
+        if !is_for_kafka {
             return answers;
         }
         let mut last = None;

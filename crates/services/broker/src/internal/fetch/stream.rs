@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 
 use super::outbox::{Answer, Outbox};
 use super::{Pieces, resolve};
-use crate::fetch::{await_change, fetch, fetch_at_once, fetch_offsets};
+use crate::fetch::{OffsetsOnly, await_change, fetch, fetch_at_once};
 use crate::internal::InternalCalls;
 
 /// Twice what a caller may have open, because it does not count the waits that it has cancelled.
@@ -147,17 +147,12 @@ fn answer(
 async fn read(calls: Arc<InternalCalls>, asked: proto::StreamRead) -> Result<Pieces, Error> {
     let mut resolved = resolve(&calls.broker, asked.request.unwrap_or_default())?;
     let call = &mut resolved.call;
-    let only_offsets: Vec<_> = (call.partitions.iter())
-        .map(|it| (it.wanted.max_bytes == 0).then(|| fetch_offsets(it, &call.replicas)))
-        .collect();
-    call.partitions.retain(|it| it.wanted.max_bytes > 0);
+    let offsets_only = OffsetsOnly::take(call);
     let memory = Some(&*calls.memory);
     let read =
         if asked.at_once { fetch_at_once(call, memory).await } else { fetch(call, memory).await };
     calls.broker.count_fetch(&read);
-    let mut read = read.into_iter();
-    let results = only_offsets.into_iter().filter_map(|it| it.or_else(|| read.next()));
-    Ok(resolved.encode(&calls.broker, results))
+    Ok(resolved.encode(&calls.broker, offsets_only.among(read)))
 }
 
 async fn watch(calls: Arc<InternalCalls>, asked: proto::StreamWatch) -> Result<Pieces, Error> {

@@ -50,8 +50,7 @@ impl Part {
     pub(super) fn new(target: Target, wanted: Wanted) -> Self {
         Self {
             target,
-            // To a broker, 0 asks for no records at all.
-            wanted: Wanted { max_bytes: wanted.max_bytes.max(1), ..wanted },
+            wanted,
             stage: Stage::Due,
             route: None,
             needs_leader: false,
@@ -62,6 +61,11 @@ impl Part {
             is_confirmed: false,
             error: None,
         }
+    }
+
+    /// Otherwise it asks the leader for offsets alone, and takes no kept records.
+    pub(super) fn wants_records(&self) -> bool {
+        self.wanted.max_bytes > 0
     }
 
     pub(super) fn is_at_follower(&self) -> bool {
@@ -111,8 +115,10 @@ impl Part {
                 self.forget();
             }
             Event::Answered(from, Ok(fetched)) => {
-                self.confirm(if from == self.next { fetched } else { fetched.offsets() });
-                if waits {
+                // Without a fetch stream, a broker sends a first batch in any case.
+                let is_wanted = from == self.next && self.wants_records();
+                self.confirm(if is_wanted { fetched } else { fetched.offsets() });
+                if waits && self.wants_records() {
                     return;
                 }
                 // A follower learns of a commit after the producer does, and this reader will not wait for that.
