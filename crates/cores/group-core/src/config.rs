@@ -44,6 +44,8 @@ pub struct GroupConfig {
     pub producers_max: usize,
     /// How long offsets outlive the last use of their group (`offsets.retention.minutes`).
     pub offsets_retention_ms: u64,
+    /// Groups of one partition that keep offsets beyond that time, because their topics keep records longer.
+    pub idle_groups_max: usize,
     /// The interval between checks for expired offsets (`offsets.retention.check.interval.ms`).
     pub offsets_check_interval_ms: u64,
 
@@ -100,6 +102,7 @@ impl Default for GroupConfig {
             pending_offsets_max: 250_000,
             producers_max: 100_000,
             offsets_retention_ms: 7 * 24 * 3_600_000,
+            idle_groups_max: 1_000,
             offsets_check_interval_ms: 600_000,
             consumer_heartbeat_interval_ms: 5_000,
             consumer_session_timeout_ms: 45_000,

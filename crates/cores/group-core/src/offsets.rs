@@ -2,7 +2,7 @@
 //!
 //! Offsets are kept apart from groups, because consumers that assign their own partitions commit without joining. Such a *simple* group
 //! consists only of its offsets. An offset stays until it is overwritten, expires or is deleted, or until its topic is deleted. A fetch of
-//! a missing offset returns -1, unless the group has asked to read added partitions from offset 0.
+//! a missing offset returns -1, except in an added partition.
 
 mod added;
 mod authors;
@@ -30,6 +30,7 @@ use crate::topics::Topics;
 use added::FirstUses;
 use authors::Authors;
 pub(crate) use expiry::Expiry;
+use expiry::IdleGroups;
 pub use guards::Guard;
 use guards::Guards;
 use pending::PendingOffsets;
@@ -48,6 +49,7 @@ pub(crate) struct Offsets {
     authors: Authors,
     renames: Renames,
     future_times: FutureTimes,
+    idle: IdleGroups,
 }
 
 type GroupOffsets = BTreeMap<TopicName, BTreeMap<PartitionIndex, CommittedOffset>>;

@@ -207,7 +207,8 @@ pub fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Record>, Deco
         Kind::ShareMember
         | Kind::ShareGroup
         | Kind::SharePartitionBlock
-        | Kind::SharePartitionHead => {
+        | Kind::SharePartitionHead
+        | Kind::ShareTopic => {
             Record::Share(reader.id()?, ShareRecord::decode(kind, &mut reader, value)?)
         }
         Kind::StreamsGroup

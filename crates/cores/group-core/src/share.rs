@@ -7,13 +7,14 @@ mod members;
 mod share_partitions;
 #[cfg(test)]
 mod tests;
+mod topic_names;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use thalweg_share_core::{Block, Changes};
 use thalweg_types::{
-    ErrorCode, GroupEpoch, GroupId, LeaderEpoch, MemberEpoch, MemberId, Offset, TopicId,
+    ErrorCode, GroupEpoch, GroupId, LeaderEpoch, MemberEpoch, MemberId, Moment, Offset, TopicId,
     TopicIdPartition, TopicName, Uuid,
 };
 
@@ -95,6 +96,8 @@ pub(crate) struct Group {
     topics_hash: i64,
     members: BTreeMap<MemberId, Member>,
     share_partitions: BTreeMap<TopicIdPartition, StoredSharePartition>,
+    /// Each with the time since which the cleanup has found no such topic.
+    topic_names: BTreeMap<TopicName, Option<Moment>>,
     alarm: Alarm,
 }
 
@@ -106,6 +109,7 @@ impl Group {
             topics_hash: 0,
             members: BTreeMap::new(),
             share_partitions: BTreeMap::new(),
+            topic_names: BTreeMap::new(),
             alarm: Alarm::default(),
         }
     }
@@ -125,7 +129,9 @@ impl Group {
             .share_partitions
             .iter()
             .flat_map(|(at, share_partition)| share_partition.tombstones(*at));
-        share_partitions
+        let names = self.topic_names.keys().map(|name| ShareRecord::Topic(name.clone(), None));
+        names
+            .chain(share_partitions)
             .chain([ShareRecord::Group(None)])
             .map(|record| Record::Share(self.id.clone(), record))
             .collect()
@@ -149,6 +155,8 @@ impl Group {
                 self.members.entry(id).or_default().stored = stored
             }
             ShareRecord::Member(id, None) => drop(self.members.remove(&id)),
+            ShareRecord::Topic(name, Some(())) => drop(self.topic_names.insert(name, None)),
+            ShareRecord::Topic(name, None) => drop(self.topic_names.remove(&name)),
             ShareRecord::Head(at, head) => {
                 self.change_share_partition(at, |share_partition| share_partition.head = head)
             }

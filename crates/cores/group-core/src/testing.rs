@@ -29,6 +29,9 @@ pub(crate) struct FakeTopics {
     pub(crate) renamed: crate::Renamed,
     /// Of every partition.
     pub(crate) leader_epoch: Option<LeaderEpoch>,
+    /// Of every topic.
+    pub(crate) retention_ms: u64,
+    pub(crate) stores_share_topics: bool,
     pub(crate) stores_first_uses: bool,
     /// Of every group.
     pub(crate) reads_added_partitions: bool,
@@ -78,6 +81,14 @@ impl Topics for FakeTopics {
 
     fn for_each_name(&self, visit: &mut dyn FnMut(&TopicName)) {
         self.topics.keys().for_each(visit);
+    }
+
+    fn retention_ms(&self, _: TopicId) -> u64 {
+        self.retention_ms
+    }
+
+    fn stores_share_topics(&self) -> bool {
+        self.stores_share_topics
     }
 
     fn stores_first_uses(&self) -> bool {

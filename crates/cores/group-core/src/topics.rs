@@ -31,6 +31,15 @@ pub trait Topics {
         crate::streams::Config::default()
     }
 
+    /// How long the topic keeps its records; `u64::MAX` if their age does not matter.
+    fn retention_ms(&self, _topic: TopicId) -> u64 {
+        0
+    }
+
+    /// Whether the cluster's feature level lets a share group store the names of its topics.
+    fn stores_share_topics(&self) -> bool {
+        false
+    }
     /// Whether the cluster's feature level lets a group store its first use of a topic.
     fn stores_first_uses(&self) -> bool {
         false

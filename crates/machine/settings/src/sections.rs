@@ -341,6 +341,7 @@ pub struct Groups {
     #[serde(deserialize_with = "from_text")]
     pub consumer_migration: GroupMigration,
     pub offsets_retention_ms: u64,
+    pub idle_max: usize,
     pub offset_metadata_bytes_max: usize,
 }
 

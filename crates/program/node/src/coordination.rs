@@ -101,6 +101,7 @@ fn group_config(groups: &Groups) -> GroupConfig {
             GroupMigration::Bidirectional => Migration::Bidirectional,
         },
         offsets_retention_ms: groups.offsets_retention_ms,
+        idle_groups_max: groups.idle_max,
         // Otherwise abandoned groups would outlive a short retention many times over.
         offsets_check_interval_ms: groups
             .offsets_retention_ms

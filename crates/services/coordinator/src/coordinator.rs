@@ -11,7 +11,7 @@ use futures_util::future::{BoxFuture, join_all};
 use thalweg_controller_client::{ControllerClient, NewTopic, NodeSession, Standing};
 use thalweg_coordinator_runtime::Lease;
 use thalweg_env::{Clock, Random};
-use thalweg_group_core::request::ListGroups;
+use thalweg_group_core::request::{FetchOffsets, ListGroups, TopicPartitions, TopicRef};
 use thalweg_group_core::response::ListedGroups;
 use thalweg_group_core::{GroupConfig, Request, Response, share};
 use thalweg_metadata_core::StaticConfigs;
@@ -39,6 +39,9 @@ const READY_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Longest wait for an internal topic to be created and to appear in this node's metadata.
 const CREATION_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// Longest wait for this node's metadata to become as new as the controller's.
+const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Default)]
 pub struct CoordinatorOptions {
@@ -98,7 +101,11 @@ impl Coordinator {
             lease,
             counts: Arc::default(),
         });
-        let tenant = GroupTenant { config: options.groups.clone(), feed: feed.clone() };
+        let tenant = GroupTenant {
+            config: options.groups.clone(),
+            feed: feed.clone(),
+            settings: Arc::new(options.static_configs.clone()),
+        };
         let groups = Arc::new(Shards::new(tenant, Arc::clone(&resources)));
         let coordinators = Arc::new(RoutedCoordinators::new(feed.clone(), controller.clone()));
         let outside = Arc::new(Outside {
@@ -244,11 +251,41 @@ impl Coordinator {
             }
             _ => {}
         }
+        // The partition may have been added a moment ago. "No offset" would then make the client skip its first records.
+        if let Request::FetchOffsets(fetch) = &request
+            && self.lacks_partition(fetch)
+            && Box::pin(self.catch_up()).await.is_none()
+        {
+            return refused(ErrorCode::CoordinatorLoadInProgress);
+        }
         let ask = self.ask(client, request.clone());
         match self.groups.ask(group, ask).await {
             Ok(response) => response,
             Err(error) => refused(refusal_of(&request, error)),
         }
+    }
+
+    /// Whether the answer depends on a partition that a known topic does not have in this node's metadata.
+    fn lacks_partition(&self, fetch: &FetchOffsets) -> bool {
+        let image = self.feed.image();
+        let lacks = |asked: &TopicPartitions| {
+            let topic = match &asked.topic {
+                TopicRef::Name(name) => image.topic(name),
+                TopicRef::Id(id) => image.topic_by_id(*id),
+            };
+            topic.is_some_and(|it| asked.partitions.iter().any(|at| at.0 >= it.partition_count()))
+        };
+        !fetch.asks_for_marks() && fetch.topics.iter().flatten().any(lacks)
+    }
+
+    /// Waits for all metadata that the controller has committed by now. A call that changes nothing tells how much that is.
+    async fn catch_up(&self) -> Option<()> {
+        let caught_up = async {
+            let index = self.controller.create_topics(Vec::new(), true).await.ok()?.index;
+            self.feed.expect(index);
+            self.feed.wait_for(index).await.ok().map(drop)
+        };
+        timeout(CATCH_UP_TIME_MAX, caught_up).await.ok()?
     }
 
     /// Asks the partitions of several groups. `make` builds the request for one partition's groups. The responses are unordered.

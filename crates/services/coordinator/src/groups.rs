@@ -9,9 +9,12 @@ use thalweg_coordinator_runtime::{
 use thalweg_group_core as core;
 use thalweg_group_core::{Client, GroupCall, Groups, OwnTimes, TopicFacts, Topics, share, streams};
 use thalweg_metadata_core::access::Mode;
-use thalweg_metadata_core::config::{GroupConfig, reads_added_partitions, value_of_group};
+use thalweg_metadata_core::config::{
+    GroupConfig, StaticConfigs, TopicConfig, reads_added_partitions, value_of_group,
+};
 use thalweg_metadata_core::{
-    ADDED_PARTITIONS_LEVEL, Image, Record as Fact, THALWEG_VERSION, aliased_topic,
+    ADDED_PARTITIONS_LEVEL, Image, Record as Fact, SHARE_TOPICS_LEVEL, THALWEG_VERSION,
+    aliased_topic,
 };
 use thalweg_metadata_feed::{Change, Feed};
 use thalweg_routes::ClientRef;
@@ -26,6 +29,7 @@ use crate::tenant::{Assignment, Tenant};
 pub(crate) struct GroupTenant {
     pub(crate) config: core::GroupConfig,
     pub(crate) feed: Feed,
+    pub(crate) settings: Arc<StaticConfigs>,
 }
 
 /// A call, before it has a token.
@@ -44,6 +48,7 @@ pub(crate) struct MetadataChanged;
 pub(crate) struct Hosted {
     groups: Groups,
     feed: Feed,
+    settings: Arc<StaticConfigs>,
     figures: Arc<Figures>,
     figures_due: Moment,
 }
@@ -72,7 +77,8 @@ impl Tenant for GroupTenant {
 
     fn core(&self, _: Assignment, figures: Arc<Figures>) -> Hosted {
         let groups = Groups::new(self.config.clone());
-        Hosted { groups, feed: self.feed.clone(), figures, figures_due: Moment(0) }
+        let (feed, settings) = (self.feed.clone(), Arc::clone(&self.settings));
+        Hosted { groups, feed, settings, figures, figures_due: Moment(0) }
     }
 
     fn orders(&self, _: Assignment) -> NoOrders {
@@ -143,7 +149,7 @@ impl Core for Hosted {
     }
 
     fn start(&mut self, now: Now) -> Effects<core::Response> {
-        let effects = self.groups.start(&ImageTopics::of(&self.feed), now);
+        let effects = self.groups.start(&ImageTopics::of(&self.feed, &self.settings), now);
         self.effects(effects, now)
     }
 
@@ -151,7 +157,8 @@ impl Core for Hosted {
         let Ask { client: ClientRef { id, host, caller, claim }, fresh, request } = ask;
         let client = Client { id: id.into(), host: host.into(), claim };
         let call = GroupCall { token, client, fresh, request };
-        let topics = ImageTopics { image: self.feed.image(), caller: Some(&caller) };
+        let topics =
+            ImageTopics { caller: Some(&caller), ..ImageTopics::of(&self.feed, &self.settings) };
         let effects = self.groups.handle(call, &topics, now);
         if !effects.records.is_empty() {
             tracing::debug!(
@@ -169,12 +176,14 @@ impl Core for Hosted {
         MetadataChanged: MetadataChanged,
         now: Now,
     ) -> Effects<core::Response> {
-        let effects = self.groups.handle_metadata(&ImageTopics::of(&self.feed), now);
+        let effects =
+            self.groups.handle_metadata(&ImageTopics::of(&self.feed, &self.settings), now);
         self.effects(effects, now)
     }
 
     fn handle_deadline(&mut self, now: Now) -> Effects<core::Response> {
-        let effects = self.groups.handle_deadline(&ImageTopics::of(&self.feed), now);
+        let effects =
+            self.groups.handle_deadline(&ImageTopics::of(&self.feed, &self.settings), now);
         self.effects(effects, now)
     }
 
@@ -231,13 +240,14 @@ impl Core for Hosted {
 /// The topics of one image.
 struct ImageTopics<'a> {
     image: Arc<Image>,
+    settings: &'a StaticConfigs,
     /// Expressions match only the topics that this client may describe.
     caller: Option<&'a Caller>,
 }
 
-impl ImageTopics<'_> {
-    fn of(feed: &Feed) -> Self {
-        Self { image: feed.image(), caller: None }
+impl<'a> ImageTopics<'a> {
+    fn of(feed: &Feed, settings: &'a StaticConfigs) -> Self {
+        Self { image: feed.image(), settings, caller: None }
     }
 
     fn is_visible(&self, topic: &TopicName) -> bool {
@@ -265,6 +275,15 @@ impl Topics for ImageTopics<'_> {
         for topic in self.image.topics().filter(|topic| self.is_visible(&topic.name)) {
             visit(&topic.name);
         }
+    }
+
+    fn retention_ms(&self, topic: TopicId) -> u64 {
+        let config = TopicConfig::resolve(&self.image, topic, None, self.settings);
+        config.retention_ms.filter(|_| config.cleanup_delete).map_or(u64::MAX, i64::unsigned_abs)
+    }
+
+    fn stores_share_topics(&self) -> bool {
+        self.image.feature_level(THALWEG_VERSION) >= SHARE_TOPICS_LEVEL
     }
 
     fn stores_first_uses(&self) -> bool {

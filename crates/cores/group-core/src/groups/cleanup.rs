@@ -26,27 +26,32 @@ pub(super) struct Cleanup {
     next_at: Option<Moment>,
     /// Groups up to this one are done in this round.
     cursor: Option<GroupId>,
-    /// Whether first uses could be stored when the metadata was last seen.
-    stores_first_uses: bool,
+    /// What the feature level allowed when the metadata was last seen.
+    stores: [bool; 2],
 }
 
 impl Cleanup {
     pub(super) fn start(&mut self, step: &Step<'_>) {
         let interval_ms = step.config.offsets_check_interval_ms;
         self.next_at = Some(step.now.moment.saturating_add_ms(interval_ms));
-        self.stores_first_uses = step.topics.stores_first_uses();
+        self.stores = stores(step);
     }
 
-    /// Begins a round as soon as first uses can be stored, so that existing groups have theirs before a partition is added.
+    /// Begins a round as soon as first uses can be stored, so that existing groups have theirs before a partition is added. The same
+    /// goes for the names of share groups' topics.
     pub(super) fn notice_level(&mut self, step: &Step<'_>) {
-        if !self.stores_first_uses && step.topics.stores_first_uses() {
-            *self = Self { next_at: Some(step.now.moment), cursor: None, stores_first_uses: true };
+        if self.stores != stores(step) {
+            *self = Self { next_at: Some(step.now.moment), cursor: None, stores: stores(step) };
         }
     }
 
     pub(super) fn next_at(&self) -> Option<Moment> {
         self.next_at
     }
+}
+
+fn stores(step: &Step<'_>) -> [bool; 2] {
+    [step.topics.stores_first_uses(), step.topics.stores_share_topics()]
 }
 
 impl Groups {

@@ -12,6 +12,13 @@ use crate::response::{FetchedOffset, FetchedTopic};
 use crate::step::Step;
 use crate::topics::Topics;
 
+impl FetchOffsets {
+    /// Whether one of Thalweg's own nodes asks, which gets a mark for each added partition.
+    pub fn asks_for_marks(&self) -> bool {
+        self.member.is_none() && self.member_epoch == added::ASKING_EPOCH
+    }
+}
+
 impl Offsets {
     pub(crate) fn fetch(&self, step: &Step<'_>, fetch: &FetchOffsets) -> Vec<FetchedTopic> {
         match &fetch.topics {
@@ -30,9 +37,8 @@ impl Offsets {
     ) -> FetchedTopic {
         let name = resolve(&topic.topic, step.topics);
         let unknown = name.is_none() && matches!(topic.topic, TopicRef::Id(_));
-        let first_use = name.as_ref().and_then(|name| {
-            self.first_uses.get(&fetch.group, step.topics.topic(name.as_str())?.id)
-        });
+        let facts = name.as_ref().and_then(|name| step.topics.topic(name.as_str()));
+        let first_use = facts.and_then(|facts| self.first_uses.get(&fetch.group, facts.id));
         let one = |partition: &PartitionIndex| {
             if unknown {
                 return nothing(*partition, ErrorCode::UnknownTopicId);
@@ -47,8 +53,10 @@ impl Offsets {
             if let Some(found) = found {
                 return some(*partition, found);
             }
-            // The caller's metadata may be newer, so the partition need not exist here.
-            let is_added = first_use.is_some_and(|first| first.is_added(*partition));
+            // A node's metadata may be newer than ours. Before a Kafka client's call, the shell has brought ours up to date.
+            let may_exist =
+                fetch.asks_for_marks() || facts.is_some_and(|facts| partition.0 < facts.partitions);
+            let is_added = may_exist && first_use.is_some_and(|first| first.is_added(*partition));
             let answer = if is_added { added_answer(step, fetch) } else { None };
             match answer {
                 Some(answer) => FetchedOffset { partition: *partition, ..answer },
@@ -122,7 +130,7 @@ impl Offsets {
 /// The answer for any added partition without an offset; `None` if the caller gets Kafka's answer for a missing offset.
 fn added_answer(step: &Step<'_>, fetch: &FetchOffsets) -> Option<FetchedOffset> {
     let nothing = nothing(PartitionIndex(0), ErrorCode::None);
-    if fetch.member.is_none() && fetch.member_epoch == added::ASKING_EPOCH {
+    if fetch.asks_for_marks() {
         return Some(FetchedOffset { leader_epoch: added::MARK, ..nothing });
     }
     let is_read = step.topics.reads_added_partitions(&fetch.group);

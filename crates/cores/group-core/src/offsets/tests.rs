@@ -249,8 +249,51 @@ fn topics_that_nobody_reads_any_more_expire_while_the_group_lives() {
 }
 
 #[test]
+fn offsets_live_as_long_as_their_topic_keeps_records() {
+    let mut world = World::new(&[("t", 4)]);
+    world.topics.retention_ms = 2 * WEEK_MS;
+    world.commit("", -1, "t", 42);
+    world.pass(2 * WEEK_MS - 1);
+    assert_eq!(world.committed("t").0, 42);
+    world.reload();
+    world.pass(700_000);
+    assert_eq!(world.committed("t").0, -1);
+}
+
+#[test]
+fn the_offsets_of_an_earlier_topic_do_not_live_by_the_present_one() {
+    let mut world = World::new(&[("t", 4)]);
+    world.commit("", -1, "t", 42);
+    world.topics.set("t", 99, 4);
+    world.topics.retention_ms = u64::MAX;
+    world.reload();
+    world.pass(WEEK_MS + 700_000);
+    assert_eq!(world.groups.counts().offsets, 0);
+}
+
+#[test]
+fn beyond_the_limit_the_groups_that_have_been_idle_longest_lose_their_offsets() {
+    for (idle_groups_max, expected) in [(0, &[][..]), (2, &["a", "d"]), (4, &["a", "b", "c", "d"])]
+    {
+        let config =
+            GroupConfig { idle_groups_max, offsets_retention_ms: 1_000, ..GroupConfig::default() };
+        let mut world = World::with_config(&[("t", 4)], config);
+        world.topics.retention_ms = u64::MAX;
+        for group in ["c", "b", "d", "a"] {
+            let request = CommitOffsets { group: group.into(), ..commit("", -1, "t", 0, 42) };
+            ask_commit(&mut world, request);
+            world.pass(1);
+        }
+        world.pass(5 * world.config.offsets_check_interval_ms);
+        let left: Vec<_> = world.groups.offsets.group_ids().map(|id| id.as_str()).collect();
+        assert_eq!(left, expected);
+    }
+}
+
+#[test]
 fn an_expiry_that_the_client_asked_for_comes_first() {
     let mut world = World::new(&[("t", 4)]);
+    world.topics.retention_ms = u64::MAX;
     let mut request = commit("", -1, "t", 0, 42);
     request.retention_ms = Some(1_000);
     ask_commit(&mut world, request);

@@ -36,6 +36,7 @@ pub(super) enum Kind {
     PendingOffset = i16::from_be_bytes(*b"tp"),
     SharePartitionBlock = i16::from_be_bytes(*b"wb"),
     SharePartitionHead = i16::from_be_bytes(*b"wh"),
+    ShareTopic = i16::from_be_bytes(*b"wt"),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,7 +61,7 @@ pub struct RegularExpressionKey {
 }
 
 impl Kind {
-    const ALL: [Self; 23] = [
+    const ALL: [Self; 24] = [
         Self::LegacyOffset,
         Self::Offset,
         Self::Group,
@@ -84,6 +85,7 @@ impl Kind {
         Self::ShareGroup,
         Self::SharePartitionBlock,
         Self::SharePartitionHead,
+        Self::ShareTopic,
     ];
 
     pub(super) fn from_code(code: i16) -> Option<Self> {

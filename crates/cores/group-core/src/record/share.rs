@@ -1,11 +1,13 @@
-//! Records of share groups. The group and its members use Kafka's kinds of record. Share-partitions use Thalweg's own kinds, which Kafka's
-//! tools skip.
+//! Records of share groups. The group and its members use Kafka's kinds of record. Share-partitions and topics use Thalweg's own kinds,
+//! which Kafka's tools skip.
 //!
 //! ```text
 //! head   key    i16 kind "wh", group, topic id, i32 partition
 //!        value  i16 version 0, load id, i32 leader epoch, i64 sequence, i64 frontier, i32 frontier epoch, tags
 //! block  key    i16 kind "wb", group, topic id, i32 partition, i64 index
 //!        value  see `block.rs` in `share-core`
+//! topic  key    i16 kind "wt", group, topic name
+//!        value  i16 version 0, tags
 //! ```
 
 use std::sync::Arc;
@@ -32,6 +34,8 @@ pub enum ShareRecord {
     Member(MemberId, Option<ShareMember>),
     Head(TopicIdPartition, Option<Head>),
     Block(TopicIdPartition, i64, Option<Block>),
+    /// The group has used a topic of this name.
+    Topic(TopicName, Option<()>),
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -65,6 +69,7 @@ impl ShareRecord {
                 | Self::Member(_, None)
                 | Self::Head(_, None)
                 | Self::Block(_, _, None)
+                | Self::Topic(_, None)
         )
     }
 
@@ -93,6 +98,11 @@ impl ShareRecord {
                 key.i64(*index);
                 (key, block.as_ref().map(Block::encode))
             }
+            Self::Topic(name, stored) => {
+                let mut key = key(Kind::ShareTopic, None);
+                key.text(name.as_str());
+                (key, stored.map(|()| encode_topic()))
+            }
         };
         (key.finish(), value)
     }
@@ -115,6 +125,7 @@ impl ShareRecord {
             Kind::SharePartitionBlock => {
                 Self::Block(at(key)?, key.i64()?, value.map(Block::decode).transpose()?)
             }
+            Kind::ShareTopic => Self::Topic(topic_name(&key.text()?)?, read(value, decode_topic)?),
             _ => Self::Group(read(value, decode_group)?),
         })
     }
@@ -133,6 +144,17 @@ fn decode_group(reader: &mut Reader, version: i16) -> Result<(GroupEpoch, i64), 
     let (epoch, topics_hash) = (reader.i32()?, reader.i64()?);
     reader.no_tagged()?;
     Ok((GroupEpoch(epoch), topics_hash))
+}
+
+fn encode_topic() -> Bytes {
+    let mut writer = Writer::flexible(VERSION);
+    writer.no_tagged();
+    writer.finish()
+}
+
+fn decode_topic(reader: &mut Reader, version: i16) -> Result<(), DecodeError> {
+    begin(reader, Kind::ShareTopic, version)?;
+    Ok(reader.no_tagged()?)
 }
 
 impl ShareMember {

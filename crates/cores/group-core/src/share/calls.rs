@@ -70,8 +70,9 @@ impl Groups {
             }
             Request::DeleteOffsets(topics) => {
                 let deleted = topics.into_iter().map(|topic| {
+                    let was_known = group.forget_name(topic, step);
                     match group.remove_share_partitions(step, |at, _| at.topic_id == topic) {
-                        0 => ErrorCode::UnknownTopicOrPartition,
+                        0 if !was_known => ErrorCode::UnknownTopicOrPartition,
                         _ => ErrorCode::None,
                     }
                 });

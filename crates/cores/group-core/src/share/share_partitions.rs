@@ -4,7 +4,7 @@
 //! record, so each change writes its records in an order in which every prefix is safe.
 //!
 //! When a group first uses a topic, the topic's last partition gets a head. A partition beyond the last head was therefore added later, and
-//! the group reads it from its first record (KAFKA-20742).
+//! the group reads it from its first record (KAFKA-20742). So it does in a topic that was created again: see `topic_names.rs`.
 
 use std::collections::BTreeMap;
 
@@ -58,6 +58,7 @@ impl Group {
     /// Removes the share-partitions of deleted topics, and returns the number of tombstones. This node's metadata may be older than a
     /// share-partition, so a topic must be missing at two cleanups in a row.
     pub(crate) fn purge_share_partitions(&mut self, step: &mut Step<'_>) -> usize {
+        self.tidy_names(step);
         let topics = step.topics;
         self.remove_share_partitions(step, |at, share_partition| {
             let may_return = topics.renamed().is_some_and(|it| it.contains_key(&at.topic_id));
@@ -84,6 +85,7 @@ impl Group {
         self.truncate(at, before.frontier, step);
         let head = Head { id, leader_epoch, sequence: 0, ..before };
         self.emit(step, ShareRecord::Head(at, Some(head)));
+        self.note_name(at.topic_id, step);
         Ok(Response::Loaded(
             head,
             self.blocks(at).map(|(index, block)| (*index, block.clone())).collect(),
@@ -140,6 +142,7 @@ impl Group {
             frontier_epoch: frontier_epoch.unwrap_or(LeaderEpoch::NONE),
         };
         self.emit(step, ShareRecord::Head(at, Some(head)));
+        self.note_name(at.topic_id, step);
         self.truncate(at, frontier.min(before.frontier), step);
         let dead_lettering: Vec<_> =
             self.blocks(at).map(|(index, block)| (*index, block.dead_lettering())).collect();
@@ -193,6 +196,11 @@ impl Group {
                 positions.extend(added.filter_map(|it| position(sibling(at, it), ADDED_HEAD)));
             }
         }
+        let named = self.topic_names.keys().filter_map(|name| topics.topic(name.as_str()));
+        for topic in named.filter(|topic| self.last_head(topic.id).is_none()) {
+            let at = |it| TopicIdPartition { topic_id: topic.id, partition: PartitionIndex(it) };
+            positions.extend((0..topic.partitions).filter_map(|it| position(at(it), ADDED_HEAD)));
+        }
         positions
     }
 
@@ -211,7 +219,9 @@ impl Group {
     /// On the first use of a topic, marks its last partition. Later, writes heads for the partitions that were added, up to this one. They
     /// are written in ascending order, so after an interruption the rest are still beyond the last head.
     fn note_partitions(&mut self, at: TopicIdPartition, step: &mut Step<'_>) {
-        let Some(last) = self.last_head(at.topic_id) else {
+        let is_created_again = || self.known_name(at.topic_id, step.topics).is_some();
+        let Some(last) = self.last_head(at.topic_id).or_else(|| is_created_again().then_some(-1))
+        else {
             let last = partition_count(step.topics, at.topic_id) - 1;
             if last > at.partition.0 {
                 self.emit(step, ShareRecord::Head(sibling(at, last), Some(NO_HEAD)));

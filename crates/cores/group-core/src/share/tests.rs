@@ -190,3 +190,52 @@ fn a_reset_notes_the_epoch_of_the_log_that_it_means() {
     world.share(Request::AlterOffsets(vec![(AT, Offset(7))])).unwrap();
     assert_eq!(world.load(0, true).unwrap().frontier_epoch, LeaderEpoch(3));
 }
+
+/// A group that had come to offset 7 in a topic that was then created again, with the id of [`AT`].
+fn with_topic_created_again() -> World {
+    let mut world = World::new(&[("other", 1), ("t", 1)]);
+    let topic_id = TopicId(Uuid::from_bytes(2_u128.to_be_bytes()));
+    let old = TopicIdPartition { topic_id, ..AT };
+    world.share(Request::AlterOffsets(vec![(old, Offset(7))])).unwrap();
+    world.change_topics(|topics| topics.stores_share_topics = true);
+    world.pass(0);
+    world.change_topics(|topics| ["other", "t"].into_iter().for_each(|name| topics.remove(name)));
+    world.pass(3 * world.config.offsets_check_interval_ms);
+    world.compact();
+    world.reload();
+    world.change_topics(|topics| topics.set("t", 1, 3));
+    world
+}
+
+#[test]
+fn a_topic_that_is_created_again_is_counted_and_read_from_its_first_records() {
+    let mut world = with_topic_created_again();
+    assert_eq!(world.starts(), [0; 3]);
+    assert_eq!(world.load(1, false).unwrap().frontier, Offset::ZERO);
+    assert_eq!(world.starts(), [0; 3]);
+    assert_eq!(world.delete_group(), ErrorCode::None);
+    world.compact();
+    assert_eq!(world.log, []);
+}
+
+#[test]
+fn the_first_use_of_a_name_leaves_the_start_to_the_reset_policy() {
+    let mut world = World::new(&[("t", 3)]);
+    world.topics.stores_share_topics = true;
+    assert_eq!([1, 0, 2].map(|index| world.load(index, false).unwrap().frontier.0), [-1; 3]);
+    world.change_topics(|topics| topics.set("t", 9, 2));
+    assert_eq!(world.starts(), [0; 2]);
+}
+
+#[test]
+fn a_name_is_forgotten_with_its_offsets_or_after_a_long_time_without_a_topic() {
+    let mut world = with_topic_created_again();
+    let deleted = world.share(Request::DeleteOffsets(vec![AT.topic_id]));
+    assert_eq!((deleted, world.starts()), (Ok(Response::Codes(vec![ErrorCode::None])), vec![]));
+
+    let mut world = with_topic_created_again();
+    world.change_topics(|topics| topics.remove("t"));
+    world.pass(world.config.offsets_retention_ms + 2 * world.config.offsets_check_interval_ms);
+    world.change_topics(|topics| topics.set("t", 9, 1));
+    assert!(world.starts().is_empty());
+}

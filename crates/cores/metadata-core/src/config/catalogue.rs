@@ -214,7 +214,7 @@ pub(super) const GROUP: &[Definition] = configs! {
         "Session timeout in a streams group.";
     "streams.task.offset.interval.ms" Int None, Allowed::Range(1_000, INT_MAX), ["group.streams.task.offset.interval.ms"], Dynamic,
         "How often members of a streams group report the offsets of their state.";
-    "thalweg.read.added.partitions" Boolean Some("false"), Allowed::Any, [], Dynamic,
+    "thalweg.read.added.partitions" Boolean Some("true"), Allowed::Any, [], Dynamic,
         "Whether Kafka clients start at offset 0 in a partition that was added after the group \
          first used its topic.";
     "thalweg.share.order" String Some("none"), Allowed::OneOf(&["none", "key"]), [], Dynamic,

@@ -74,10 +74,10 @@ impl GroupConfig {
     }
 }
 
-/// Whether the group has turned on [`READ_ADDED_CONFIG`].
+/// True unless the group has turned off [`READ_ADDED_CONFIG`].
 pub fn reads_added_partitions(image: &Image, group: &GroupId) -> bool {
     let value = image.config(&ConfigResource::Group(group.clone()), READ_ADDED_CONFIG);
-    value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    value.is_none_or(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
 /// The value of a config of a share group or a streams group: its own, or else that of the broker config which is its default.

@@ -1466,8 +1466,17 @@ pub const KEYS: &[Key] = &[
         7 * DAY_MS,
         1,
         UNBOUNDED,
-        "How long committed offsets are kept after their group was last used. Kafka's \
-         `offsets.retention.minutes`.",
+        "How long committed offsets are kept after their group was last used, or longer if their \
+         topic keeps its records longer. Kafka's `offsets.retention.minutes`.",
+    ),
+    Key::integer(
+        "coordinator.groups.idle_max",
+        1_000,
+        0,
+        1_000_000,
+        "Groups in each partition of `__consumer_offsets` that keep offsets beyond \
+         `offsets_retention_ms` because their topics keep records longer. Those that have been idle \
+         longest lose them first. With 0, offsets expire as in Kafka.",
     ),
     Key::integer(
         "coordinator.groups.offset_metadata_bytes_max",

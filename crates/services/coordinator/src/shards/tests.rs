@@ -160,7 +160,7 @@ fn resources<L>(feed: &Feed, logs: L, lease: Lease) -> Arc<Resources<L>> {
 }
 
 fn groups(feed: &Feed) -> GroupTenant {
-    GroupTenant { config: group_core::GroupConfig::default(), feed: feed.clone() }
+    GroupTenant { config: Default::default(), feed: feed.clone(), settings: Arc::default() }
 }
 
 fn held() -> Standing {

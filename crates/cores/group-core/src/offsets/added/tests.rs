@@ -152,7 +152,7 @@ fn kafka_clients_get_offset_0_only_with_the_config_and_gateways_never() {
     assert_eq!(offsets(&mut world, 3), [5, -1, -1]);
     assert_eq!(fetch(&mut world, MemberEpoch::NONE, None).len(), 1);
     world.topics.reads_added_partitions = true;
-    assert_eq!(offsets(&mut world, 3), [5, -1, 0]);
+    assert_eq!(offsets(&mut world, 4), [5, -1, 0, -1], "the last partition does not exist");
     let all = |world: &mut World, epoch| -> Vec<_> {
         fetch(world, epoch, None).iter().map(|it| (it.partition.0, it.offset.0)).collect()
     };

@@ -63,7 +63,7 @@ impl Checker {
                 self.store_block(index(at), number, &block.unwrap_or_default(), &logs[index(at)]);
                 index(at)
             }
-            ShareRecord::Group(_) | ShareRecord::Member(..) => return,
+            ShareRecord::Group(_) | ShareRecord::Member(..) | ShareRecord::Topic(..) => return,
         };
         self.judge_store(partition, &logs[partition]);
     }
