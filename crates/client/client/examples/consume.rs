@@ -19,7 +19,7 @@ pub(crate) async fn run(bootstrap: &str) -> Result<(), Box<dyn std::error::Error
     let client = Client::connect(bootstrap).await?;
     let orders = Topic::new("orders")?.keys(Utf8).values(Utf8);
 
-    let builder = client.consumer("printer").set("auto.offset.reset", "earliest")?;
+    let builder = client.consumer("printer");
     let mut consumer = builder.topics(&["orders"]).build().await?;
     while let Ok(records) = timeout(Duration::from_secs(10), consumer.poll()).await {
         for record in records? {

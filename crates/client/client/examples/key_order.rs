@@ -28,7 +28,7 @@ pub(crate) async fn run(bootstrap: &str) -> Result<(), Box<dyn std::error::Error
     }
     producer.close(Duration::from_secs(10)).await?;
 
-    let listener = client.listener("bank", &steps).set("auto.offset.reset", "earliest")?;
+    let listener = client.listener("bank", &steps);
     let running = listener
         .workers(64, Order::Key)
         .each(|step| async move {

@@ -32,7 +32,7 @@ pub(crate) async fn run(bootstrap: &str) -> Result<i64, Box<dyn std::error::Erro
     let connection = Connection::open_in_memory()?;
     connection.execute("CREATE TABLE balances (name TEXT PRIMARY KEY, cents INTEGER)", [])?;
     let ledger = SqliteLedger::new(connection)?;
-    let listener = client.listener("balances", &payments).set("auto.offset.reset", "earliest")?;
+    let listener = client.listener("balances", &payments);
     let running = listener
         .each_in(ledger.clone(), |transaction, payment| {
             Box::pin(async move {

@@ -28,7 +28,6 @@ pub(crate) async fn run(bootstrap: &str) -> Result<(), Box<dyn std::error::Error
     let mut terminate = signal(SignalKind::terminate())?;
     let running = client
         .listener("mailer", &mails)
-        .set("auto.offset.reset", "earliest")?
         .workers(16, Order::Any)
         .retry(Retry::in_place(&[SECOND, 10 * SECOND]).dead_letter("mails.dead"))
         .each(deliver)

@@ -26,7 +26,7 @@ use futures_util::stream::{self, Stream};
 use parking_lot::Mutex;
 use thalweg_types::{Offset, Outcome, TopicPartition};
 
-use crate::{Error, ErrorKind, Operation, Position, Progress, Record, Topic, Undecodable};
+use crate::{Error, ErrorKind, Gap, Operation, Position, Progress, Record, Topic, Undecodable};
 pub use builder::ConsumerBuilder;
 pub(crate) use builder::await_topics;
 pub use control::Control;
@@ -40,9 +40,10 @@ use shared::{Event, Session};
 /// The consumer retries network errors without end. It never skips a corrupt batch, so seek past such a batch. If the broker itself
 /// reports the corruption, the consumer first gives it 30 seconds to repair the batch.
 ///
-/// `auto.offset.reset` applies only if the group has no offset, or if the position is out of range. If a new leader has a shorter log,
-/// reading continues where the logs diverge; with `none`, that is an error too. A topic that was deleted and created again is read from
-/// its start.
+/// `auto.offset.reset` applies only if the group has no offset, or if the position is beyond the end of the log. If the next records
+/// have been deleted, reading continues at the first remaining one. If a new leader has a shorter log, it continues where the logs diverge.
+/// With `none`, all these are errors. A topic that was deleted and created again is read from its start. Each such [`Gap`] is logged
+/// as a warning, and passed to [`on_gap`](ConsumerBuilder::on_gap).
 ///
 /// If records or a rebalance wait for a poll longer than `max.poll.interval.ms`, the member leaves its group. The next poll reports
 /// [`Rebalance::Lost`] and joins again. With `group.protocol=auto`, naming an assignor that only one protocol has selects that
@@ -55,6 +56,7 @@ pub struct Consumer {
     session: Session,
     control: Control,
     listener: Option<RebalanceListener>,
+    gap_listener: Option<GapListener>,
     /// The rebalance that a dropped poll left unfinished. The lock only makes the consumer `Sync`.
     rebalancing: Mutex<Option<BoxFuture<'static, ()>>>,
     /// The number of records in the last poll, as an estimate for the next.
@@ -62,6 +64,7 @@ pub struct Consumer {
 }
 
 type RebalanceListener = Arc<dyn Fn(Rebalance, Control) -> BoxFuture<'static, ()> + Send + Sync>;
+type GapListener = Arc<dyn Fn(&TopicPartition, Gap) + Send + Sync>;
 
 /// The records of one poll, each partition's in order. Never empty.
 #[derive(Debug, Clone)]
@@ -175,7 +178,12 @@ impl Consumer {
         loop {
             self.finish_rebalance().await;
             let changed = self.session.changed.notified();
-            match self.session.poll(records_max, into)? {
+            let mut gaps = Vec::new();
+            let polled = self.session.poll(records_max, into, &mut gaps);
+            if let Some(listener) = &self.gap_listener {
+                gaps.iter().for_each(|(partition, gap)| listener(partition, *gap));
+            }
+            match polled? {
                 Some(event) => {
                     let rebalance = self.rebalance(event);
                     *self.rebalancing.get_mut() = Some(Box::pin(async move {

@@ -56,7 +56,7 @@ pub use record::{Header, Headers, Part, Record, Undecodable};
 #[cfg(feature = "sqlite")]
 pub use rusqlite;
 pub use security::Token;
-pub use thalweg_client_core::fetches::Position;
+pub use thalweg_client_core::fetches::{Gap, Position};
 pub use thalweg_client_core::key_order::Order;
 pub use thalweg_types::{
     ErrorCode, Offset, Outcome, PartitionIndex, Timestamp, TopicName, TopicPartition,

@@ -8,12 +8,14 @@
 //!
 //! - Records count as finished when the next poll begins. Only finished records may be committed.
 //! - A position is reset only if the coordinator reports no committed offset without an error, or the leader reports it out of range.
+//!   A position below the log's start goes to that start, whatever the reset policy is. Every jump that the user has not asked for is a [`Gap`].
 //! - After a leader change, the position is checked against the new leader's log before reading goes on (KIP-320).
 //! - One budget covers buffered batches and fetches in flight. Batches stay compressed until their turn comes, and then count
 //!   at their decompressed size. A broker's first batch may exceed what was asked for, or a large batch could never be read.
 //! - The user's pauses and the client's own holds are separate. A pause outlives the assignment.
 
 mod buffer;
+mod gap;
 mod handing;
 mod locating;
 mod reading;
@@ -38,6 +40,7 @@ use crate::wire::Token;
 use session::Session;
 use slot::{Place, Slot};
 
+pub use gap::Gap;
 pub use locating::offsets_request;
 
 /// Pause before a partition whose failure was reported is tried again.
@@ -58,6 +61,7 @@ pub struct Fetches {
     flights: BTreeMap<Token, Flight>,
     failures: BTreeMap<TopicPartition, Failure>,
     starts: BTreeMap<TopicPartition, Stored>,
+    gaps: Vec<(TopicPartition, Gap)>,
     last: Counts,
     /// A partition was not fetched for lack of memory.
     is_starved: bool,
@@ -186,6 +190,7 @@ impl Fetches {
             flights: BTreeMap::new(),
             failures: BTreeMap::new(),
             starts: BTreeMap::new(),
+            gaps: Vec::new(),
             last: Counts::default(),
             is_starved: false,
             is_metadata_stale: false,
@@ -256,8 +261,12 @@ impl Fetches {
         (slot.leader, slot.preferred, slot.flight) = (leader, None, None);
         slot.not_before = Moment::default();
         if is_recreated {
-            // The old offsets mean nothing here, and none of the new records has been read.
+            // The old offsets mean nothing here, and none of the new records has been read. As after a new assignment, progress
+            // from before must not be committed.
+            self.last.assignment += 1;
+            slot.assignment = self.last.assignment;
             self.seek(partition, Position::Earliest);
+            self.gaps.push((partition.clone(), Gap::CreatedAgain));
         }
     }
 

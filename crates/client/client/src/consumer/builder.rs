@@ -14,10 +14,10 @@ use tokio::time::Instant;
 use super::coordinator::group_id;
 use super::settings::ConsumerSettings;
 use super::shared::{Session, Source};
-use super::{Consumer, Control, Rebalance, RebalanceListener};
+use super::{Consumer, Control, GapListener, Rebalance, RebalanceListener};
 use crate::cluster::{Cluster, Tracked};
 use crate::settings::Table as _;
-use crate::{Client, Error, ErrorKind, Operation, Position};
+use crate::{Client, Error, ErrorKind, Gap, Operation, Position};
 
 /// A topic that was created a moment ago is not known to every node yet. After this long, it counts as missing.
 const NEW_TOPIC_WAIT: Duration = Duration::from_secs(3);
@@ -32,6 +32,7 @@ pub struct ConsumerBuilder {
     settings: ConsumerSettings,
     wishes: Vec<Wish>,
     listener: Option<RebalanceListener>,
+    gap_listener: Option<GapListener>,
 }
 
 #[derive(Debug, Clone)]
@@ -55,6 +56,7 @@ impl Client {
             settings: ConsumerSettings::default(),
             wishes: Vec::new(),
             listener: None,
+            gap_listener: None,
         }
     }
 }
@@ -101,6 +103,16 @@ impl ConsumerBuilder {
         self
     }
 
+    /// Calls `listener` when records were deleted or replaced under a partition's position, or its topic was created again. It runs
+    /// inside a poll, before that poll returns any record from after the gap.
+    pub fn on_gap(
+        mut self,
+        listener: impl Fn(&TopicPartition, Gap) + Send + Sync + 'static,
+    ) -> Self {
+        self.gap_listener = Some(Arc::new(listener));
+        self
+    }
+
     /// Checks the topics and starts the consumer. It joins its group in the background.
     ///
     /// # Errors
@@ -118,6 +130,7 @@ impl ConsumerBuilder {
             control: Control { shared: Arc::clone(&session) },
             session,
             listener: self.listener,
+            gap_listener: self.gap_listener,
             rebalancing: Mutex::new(None),
             last_count: 0,
         })

@@ -1,7 +1,8 @@
 //! Committing offsets, in the order of the calls.
 //!
 //! One request is under way at a time, and all commits that come meanwhile share the next. So the queue holds one offset for each
-//! partition. A member commits a partition only in the assignment in which the progress was made.
+//! partition. A member commits a partition only in the assignment in which the progress was made. A topic that is created again
+//! counts as a new assignment, and a commit names its topics by id if it can, so the offsets of a deleted topic never reach its successor.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use thalweg_kafka_codec::messages::OffsetCommitRequest;
 use thalweg_kafka_codec::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use thalweg_types::{ErrorCode, Outcome, TopicName, TopicPartition};
+use thalweg_types::{ErrorCode, Outcome, TopicName, TopicPartition, Uuid};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
@@ -93,7 +94,7 @@ impl Shared {
     }
 
     fn owns(&self, state: &State, partition: &TopicPartition, as_of: u64) -> bool {
-        !self.is_member || state.fetches.assignment(partition).is_some_and(|number| number <= as_of)
+        state.fetches.assignment(partition).map_or(!self.is_member, |number| number <= as_of)
     }
 }
 
@@ -137,18 +138,22 @@ async fn send(shared: &Shared, coordinator: &Coordinator<'_>, mut offsets: Offse
     let deadline = Instant::now() + shared.cluster.settings().api_timeout;
     let (mut failures, mut backoff) = (Failures::new(), shared.cluster.backoff());
     while let Some(request) = request(shared, &mut offsets, &mut failures) {
+        let names: BTreeMap<_, _> =
+            request.topics.iter().map(|topic| (topic.topic_id, topic.name.clone())).collect();
+        let version_max = if names.contains_key(&Uuid::ZERO) { BY_NAME_MAX } else { i16::MAX };
         let call =
-            coordinator.call(Duration::ZERO, |version| Ok((version.min(BY_NAME_MAX), request)));
+            coordinator.call(Duration::ZERO, |version| Ok((version.min(version_max), request)));
         let mut results = BTreeMap::new();
         let without_result = match timeout_at(deadline, call).await {
             Ok(Ok(response)) => {
                 for topic in response.topics {
+                    let by_id = names.get(&topic.topic_id).filter(|_| topic.name.is_empty());
+                    let name = by_id.unwrap_or(&topic.name);
                     for one in topic.partitions {
                         coordinator.note(error_code(one.error_code));
                         let result = Error::check(Operation::Commit, one.error_code, None);
                         results.extend(
-                            named(&topic.name, one.partition_index)
-                                .map(|partition| (partition, result)),
+                            named(name, one.partition_index).map(|partition| (partition, result)),
                         );
                     }
                 }
@@ -197,12 +202,13 @@ fn request(
             committed_leader_epoch: commit.leader_epoch.0,
             committed_metadata: Some(commit.metadata.as_str().into()),
         };
-        (&partition.topic, committed)
+        let id = state.fetches.topic_id(partition).map_or(Uuid::ZERO, |id| id.0);
+        ((&partition.topic, id), committed)
     });
-    let topic = |(name, partitions): (&TopicName, _)| OffsetCommitRequestTopic {
+    let topic = |((name, topic_id), partitions): ((&TopicName, _), _)| OffsetCommitRequestTopic {
         name: name.into(),
+        topic_id,
         partitions,
-        ..Default::default()
     };
     let member = shared.progress_at(&state, |_, _| None);
     (!offsets.is_empty()).then(|| OffsetCommitRequest {

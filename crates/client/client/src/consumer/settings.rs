@@ -17,10 +17,10 @@ const SOME: RangeInclusive<usize> = 1..=i32::MAX as usize;
 
 settings! {
     pub(crate) struct ConsumerSettings {
-        "auto.offset.reset" => reset: Reset = "latest";
+        "auto.offset.reset" => reset: Reset = "earliest";
         "enable.auto.commit" => auto_commit: bool = "true";
         "auto.commit.interval.ms" => commit_interval: Duration = "5000", in SOME_TIME;
-        "isolation.level" => isolation: IsolationLevel = "read_uncommitted";
+        "isolation.level" => isolation: IsolationLevel = "read_committed";
         "max.poll.records" => poll_records_max: usize = "500", in SOME;
         "max.poll.interval.ms" => poll_interval_max: Duration = "300000", in SOME_TIME;
         "allow.auto.create.topics" => creates_topics: bool = "true";

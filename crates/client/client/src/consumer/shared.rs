@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thalweg_client_core::fetches::{Cursor, Failure, Fetches, Position};
+use thalweg_client_core::fetches::{Cursor, Failure, Fetches, Gap, Position};
 use thalweg_client_core::membership::{Change, Membership, Terms};
 use thalweg_types::{ErrorCode, GroupId, MemberId, Moment, TopicName, TopicPartition};
 use tokio::sync::Notify;
@@ -186,13 +186,15 @@ impl Shared {
         self.changed.notify_waiters();
     }
 
-    /// One step of a poll: the next event, or else a failure, or else records.
+    /// One step of a poll: the next event, or else a failure, or else records. The gaps before them go into `gaps`.
     pub(super) fn poll(
         &self,
         records_max: usize,
         into: &mut Vec<Record>,
+        gaps: &mut Vec<(TopicPartition, Gap)>,
     ) -> Result<Option<Event>, Error> {
         let mut state = self.state.lock();
+        *gaps = state.take_gaps();
         state.fetches.begin_poll();
         (state.lost, state.waiting_since) = (None, None);
         if std::mem::take(&mut state.is_absent)
@@ -383,6 +385,13 @@ impl State {
             self.fetches.take_failure().map(|(partition, failure)| explain(failure).at(partition))
         };
         self.end.clone().or_else(|| self.trouble.take()).or_else(failure).map_or(Ok(None), Err)
+    }
+
+    /// Also logs them.
+    pub(crate) fn take_gaps(&mut self) -> Vec<(TopicPartition, Gap)> {
+        let gaps = self.fetches.take_gaps();
+        gaps.iter().for_each(|(partition, gap)| tracing::warn!(%partition, "{gap}"));
+        gaps
     }
 
     pub(crate) fn has_ended(&self) -> bool {

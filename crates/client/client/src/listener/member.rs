@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use thalweg_client_core::fetches::{Fetches, Stored};
+use thalweg_client_core::fetches::{Fetches, Gap, Stored};
 use thalweg_client_core::key_order::{Arrival, Job, KeyOrder, Order, Ticket};
 use thalweg_types::{Moment, Offset, TopicPartition};
 use tokio::task::JoinError;
@@ -158,6 +158,9 @@ impl Member {
                 Err(error) => self.plan.board.judge(error),
             }
         }
+        for (name, gap) in state.take_gaps() {
+            self.on_gap(&name, gap);
+        }
         self.progress.assignment = state.fetches.last_assignment();
         for (name, start) in state.fetches.take_starts() {
             self.on_start(&name, &start);
@@ -216,6 +219,18 @@ impl Member {
         partitions.iter().for_each(|name| _ = self.partitions.remove(name));
         let cancelled = self.tasks.cancel(|name| !self.partitions.contains_key(name));
         self.plan.board.count(|figures| figures.cancelled += cancelled as u64);
+    }
+
+    fn on_gap(&mut self, name: &TopicPartition, gap: Gap) {
+        self.plan.board.count(|figures| figures.gaps += 1);
+        // The window's offsets are those of the deleted topic. The next start brings another window.
+        if gap == Gap::CreatedAgain
+            && let Some(partition) = self.partitions.get_mut(name)
+            && partition.window.take().is_some()
+        {
+            partition.at_work = None;
+            self.tasks.cancel(|other| other == name);
+        }
     }
 
     fn on_start(&mut self, name: &TopicPartition, start: &Stored) {

@@ -38,6 +38,8 @@ pub struct Figures {
     pub dead_letters: u64,
     /// Attempts that were cancelled because their time was up or their partition was lost. Their records will run again.
     pub cancelled: u64,
+    /// How often a partition has had a [`Gap`](crate::Gap). Each is also logged as a warning.
+    pub gaps: u64,
 }
 
 /// The state that the user's handle and the members share.

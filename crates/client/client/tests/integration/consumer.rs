@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use thalweg_client::codec::Utf8;
 use thalweg_client::{
-    Consumer, ConsumerBuilder, ErrorCode, ErrorKind, Offset, Outcome, Position, ReadError,
+    Consumer, ConsumerBuilder, ErrorCode, ErrorKind, Gap, Offset, Outcome, Position, ReadError,
     Timestamp, Topic, TopicPartition,
 };
 use thalweg_test_broker::{Call, Fault, Options, TestBroker};
@@ -49,7 +49,7 @@ pub(crate) async fn until(what: &str, holds: impl Fn() -> bool) {
 }
 
 async fn member(broker: &TestBroker) -> ConsumerBuilder {
-    broker.client().await.consumer("g").set("auto.offset.reset", "earliest").unwrap().topics(&["t"])
+    broker.client().await.consumer("g").topics(&["t"])
 }
 
 /// The offsets of each partition, from polls until there are `count` records.
@@ -319,14 +319,37 @@ async fn read_committed_leaves_out_aborted_records_and_moves_past_markers() {
             transaction.abort().await.unwrap()
         }
     }
-    let mut consumer = member(&broker)
-        .await
-        .set("isolation.level", "read_committed")
-        .unwrap()
-        .build()
-        .await
-        .unwrap();
+    let mut consumer = member(&broker).await.build().await.unwrap();
     assert_eq!(read(&mut consumer, 1).await, [(0, vec![2])].into());
     assert_idle(&mut consumer, 10 * SECOND).await;
     assert_eq!(broker.committed("g", "t", 0), Some(Offset(6)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_progress_of_a_deleted_topic_is_not_committed_to_its_successor() {
+    // In the second round, the consumer has not noticed the change when it commits.
+    for has_noticed in [true, false] {
+        let broker = broker_with(1, 5).await;
+        let (client, (tell, gaps)) = (broker.client().await, std::sync::mpsc::channel());
+        let builder = client.consumer("g").partitions(&[(partition(0), Position::Committed)]);
+        let builder = builder.set("enable.auto.commit", "false").unwrap();
+        let builder = builder.on_gap(move |_, gap| tell.send(gap).unwrap());
+        let mut consumer = builder.build().await.unwrap();
+        read(&mut consumer, 5).await;
+        let old = consumer.progress();
+        consumer.control().pause(&[partition(0)]);
+        sleep(SECOND).await;
+        broker.client().await.admin().delete_topics(&["t"]).await.all().unwrap();
+        fill(&broker, 1, 10);
+        if !has_noticed {
+            assert_eq!(consumer.commit(&old).await.unwrap_err().kind, ErrorKind::UnknownTopic);
+        }
+        consumer.control().resume(&[partition(0)]);
+        assert_eq!(read(&mut consumer, 10).await[&0], Vec::from_iter(0..10));
+        assert_eq!(Vec::from_iter(gaps.try_iter()), [Gap::CreatedAgain]);
+        assert_eq!(consumer.commit(&old).await.unwrap_err().kind, ErrorKind::NotAssigned);
+        assert_eq!(broker.committed("g", "t", 0), None);
+        consumer.commit(&consumer.progress()).await.unwrap();
+        assert_eq!(broker.committed("g", "t", 0), Some(Offset(10)));
+    }
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use thalweg_record::{BatchHeader, Record};
-use thalweg_types::{Moment, TopicPartition};
+use thalweg_types::{Moment, TopicId, TopicPartition};
 
 use super::slot::Slot;
-use super::{Cursor, Failure, Fetches, Stored};
+use super::{Cursor, Failure, Fetches, Gap, Stored};
 
 impl Fetches {
     /// Everything that was handed out is finished now.
@@ -67,6 +67,11 @@ impl Fetches {
         std::mem::take(&mut self.starts)
     }
 
+    /// The gaps since the last call. Each comes before the records that follow it can be taken.
+    pub fn take_gaps(&mut self) -> Vec<(TopicPartition, Gap)> {
+        std::mem::take(&mut self.gaps)
+    }
+
     /// Whether records or a failure wait to be taken.
     pub fn has_news(&self) -> bool {
         !self.turns.is_empty() || !self.failures.is_empty()
@@ -79,6 +84,11 @@ impl Fetches {
     /// The number of the partition's assignment. Later assignments have higher numbers.
     pub fn assignment(&self, partition: &TopicPartition) -> Option<u64> {
         self.slots.get(partition).map(|slot| slot.assignment)
+    }
+
+    /// The topic that the partition's positions belong to, if its id is known.
+    pub fn topic_id(&self, partition: &TopicPartition) -> Option<TopicId> {
+        Some(self.slots.get(partition)?.leader.topic_id).filter(|id| !id.is_zero())
     }
 
     pub fn last_assignment(&self) -> u64 {

@@ -17,7 +17,7 @@ use thalweg_types::{
 
 use super::buffer::Buffer;
 use super::slot::Place;
-use super::{Cursor, Failure, Fetches, Position, Request, Stored};
+use super::{Cursor, Failure, Fetches, Gap, Position, Request, Stored};
 use crate::wire::{Token, by_topic, error_code};
 
 /// The timestamps that stand for the ends of a log in ListOffsets.
@@ -66,9 +66,10 @@ impl Fetches {
                     slot.not_before = now.saturating_add_ms(self.config.retry_ms);
                     self.is_metadata_stale = true;
                 }
-                (Place::Seeking(_) | Place::Searching { .. }, Some(node)) => {
-                    offsets.entry(node).or_default().push(partition.clone())
-                }
+                (
+                    Place::Seeking(_) | Place::Searching { .. } | Place::Astray { .. },
+                    Some(node),
+                ) => offsets.entry(node).or_default().push(partition.clone()),
                 (Place::Reading(_), Some(node)) if slot.needs_validation() => {
                     epochs.entry(node).or_default().push(partition.clone());
                 }
@@ -99,7 +100,7 @@ impl Fetches {
             let slot = self.slots.get(partition)?;
             let position = match slot.place {
                 Place::Seeking(Position::Time(_)) => Position::Latest,
-                Place::Seeking(position) => position,
+                Place::Seeking(position) | Place::Astray { side: position, .. } => position,
                 Place::Searching { time, .. } => Position::Time(time),
                 Place::Reading(_) => return None,
             };
@@ -138,7 +139,7 @@ impl Fetches {
             }
             match stored {
                 Ok(Some(stored)) => self.start_at(&partition, stored.cursor, stored.metadata),
-                Ok(None) => self.reset(&partition, Failure::NoOffset, now),
+                Ok(None) => self.reset(&partition, now),
                 Err(code) => self.refused(&partition, code, now),
             }
         }
@@ -156,6 +157,9 @@ impl Fetches {
                         if found.offset >= 0 =>
                     {
                         slot.place = Place::Searching { time, end: Offset(found.offset) };
+                    }
+                    (ErrorCode::None, &Place::Astray { position, side }) if found.offset >= 0 => {
+                        self.come_back(&partition, position, (side, Offset(found.offset)));
                     }
                     (ErrorCode::None, _) if found.offset >= 0 => {
                         self.start_at(&partition, Cursor::at(Offset(found.offset)), String::new());
@@ -210,6 +214,8 @@ impl Fetches {
             buffer.rewind();
             self.settle(partition);
         } else if slot.reset.is_some() {
+            let gap = Gap::Replaced { position: buffer.handed.offset, end: end.offset };
+            self.gaps.push((partition.clone(), gap));
             self.start_at(partition, end, String::new());
         } else {
             let failure = Failure::Truncated { position: buffer.handed.offset, end: end.offset };
@@ -217,11 +223,41 @@ impl Fetches {
         }
     }
 
-    pub(super) fn reset(&mut self, partition: &TopicPartition, failure: Failure, now: Moment) {
+    fn reset(&mut self, partition: &TopicPartition, now: Moment) {
         match self.slots.get(partition).and_then(|slot| slot.reset) {
             Some(position) => _ = self.seek(partition, position),
-            None => self.fail(partition, failure, now),
+            None => self.fail(partition, Failure::NoOffset, now),
         }
+    }
+
+    /// The refusal does not say on which side of the log the position is.
+    pub(super) fn go_astray(&mut self, partition: &TopicPartition, position: Offset, now: Moment) {
+        match self.slots.get_mut(partition).filter(|slot| slot.reset.is_some()) {
+            Some(slot) => slot.place = Place::Astray { position, side: Position::Earliest },
+            None => self.fail(partition, Failure::OutOfRange(position), now),
+        }
+    }
+
+    fn come_back(
+        &mut self,
+        partition: &TopicPartition,
+        position: Offset,
+        (side, found): (Position, Offset),
+    ) {
+        let Some(slot) = self.slots.get_mut(partition) else { return };
+        let (next, gap) = match side {
+            Position::Earliest if position < found => {
+                (found, Gap::Deleted { position, start: found })
+            }
+            Position::Earliest if slot.reset == Some(Position::Latest) => {
+                slot.place = Place::Astray { position, side: Position::Latest };
+                return;
+            }
+            // The log may have grown past the position meanwhile.
+            _ => (found.min(position), Gap::BeyondEnd { position, next: found.min(position) }),
+        };
+        self.gaps.push((partition.clone(), gap));
+        self.start_at(partition, Cursor::at(next), String::new());
     }
 
     pub(super) fn start_at(

@@ -198,8 +198,8 @@ impl Fetches {
                 return self.fail(partition, Failure::Refused(ErrorCode::UnknownLeaderEpoch), now);
             }
             ErrorCode::OffsetOutOfRange => {
-                let failure = Failure::OutOfRange(buffer.fetched.offset);
-                return self.reset(partition, failure, now);
+                let position = buffer.fetched.offset;
+                return self.go_astray(partition, position, now);
             }
             code => return self.refused(partition, code, now),
         }

@@ -36,6 +36,11 @@ pub(super) enum Place {
         time: Timestamp,
         end: Offset,
     },
+    /// The leader has refused `position` as out of range. `side` is the end of the log that is asked for, first its start.
+    Astray {
+        position: Offset,
+        side: Position,
+    },
     Reading(Box<Buffer>),
 }
 
@@ -82,14 +87,14 @@ impl Slot {
 impl Place {
     pub(super) fn buffer(&self) -> Option<&Buffer> {
         match self {
-            Self::Seeking(_) | Self::Searching { .. } => None,
+            Self::Seeking(_) | Self::Searching { .. } | Self::Astray { .. } => None,
             Self::Reading(buffer) => Some(buffer),
         }
     }
 
     pub(super) fn buffer_mut(&mut self) -> Option<&mut Buffer> {
         match self {
-            Self::Seeking(_) | Self::Searching { .. } => None,
+            Self::Seeking(_) | Self::Searching { .. } | Self::Astray { .. } => None,
             Self::Reading(buffer) => Some(buffer),
         }
     }

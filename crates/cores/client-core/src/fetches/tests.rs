@@ -201,6 +201,7 @@ proptest! {
         prop_assert!(log.visible.last().is_none_or(|last| *last < model[0].position));
         prop_assert_eq!(world.fetches.handed(&partition(0)).map(|one| one.offset.0), Some(log.end()));
         prop_assert_eq!(world.fetches.take_failure(), None);
+        prop_assert_eq!(world.fetches.take_gaps(), []);
     }
 }
 
@@ -234,6 +235,28 @@ fn without_a_reset_policy_a_missing_or_invalid_offset_is_a_failure() {
         assert_eq!(world.offsets(9), []);
         assert_eq!(world.fetches.take_failure(), Some((partition(0), failure)));
         assert_eq!(World::small(start, Some(Position::Earliest)).offsets(2), [0, 1]);
+    }
+}
+
+#[test]
+fn a_position_below_the_start_goes_to_the_first_remaining_record_under_either_policy() {
+    for reset in [Position::Earliest, Position::Latest] {
+        let mut world = World::small(Position::Offset(Offset(1)), Some(reset));
+        world.brokers.logs[0].start = 4;
+        assert_eq!(world.offsets(9), [4, 5]);
+        let gap = Gap::Deleted { position: Offset(1), start: Offset(4) };
+        assert_eq!(world.fetches.take_gaps(), [(partition(0), gap)]);
+    }
+}
+
+#[test]
+fn a_position_beyond_the_end_follows_the_policy_and_is_a_gap() {
+    for (reset, next) in [(Position::Earliest, Offset(0)), (Position::Latest, Offset(6))] {
+        let mut world = World::small(Position::Offset(Offset(7)), Some(reset));
+        world.rounds(10);
+        assert_eq!(world.fetches.handed(&partition(0)), Some(Cursor::at(next)));
+        let gap = Gap::BeyondEnd { position: Offset(7), next };
+        assert_eq!(world.fetches.take_gaps(), [(partition(0), gap)]);
     }
 }
 
@@ -278,7 +301,10 @@ fn after_a_truncation_reading_goes_on_where_the_logs_part() {
         log.batches.pop();
         log.epoch += 1;
         log.append(5, None);
-        (world.offsets(9), world.fetches.take_failure().map(|(_, failure)| failure))
+        let (offsets, gaps) = (world.offsets(9), world.fetches.take_gaps());
+        let gap = (partition(0), Gap::Replaced { position: Offset(5), end: Offset(3) });
+        assert_eq!(gaps, Vec::from_iter(reset.map(|_| gap)));
+        (offsets, world.fetches.take_failure().map(|(_, failure)| failure))
     };
     assert_eq!(truncated(2, None), (vec![2, 3, 4, 5, 6, 7], None));
     assert_eq!(truncated(5, Some(Position::Latest)), (vec![3, 4, 5, 6, 7], None));
@@ -322,8 +348,11 @@ fn a_corrupt_batch_is_reported_after_the_records_before_it_and_is_not_skipped() 
 fn a_topic_that_was_created_again_is_read_from_its_start() {
     let mut world = World::small(Position::Earliest, Some(Position::Latest));
     assert_eq!(world.offsets(4).len(), 4);
+    let before = world.fetches.last_assignment();
     let topic_id = TopicId(thalweg_types::Uuid::from_bytes([8; 16]));
     world.fetches.on_leader(&partition(0), Leader { topic_id, ..world.brokers.logs[0].leader() });
     world.rounds(1);
     assert_eq!(world.fetches.handed(&partition(0)), Some(Cursor::at(Offset::ZERO)));
+    assert_eq!(world.fetches.take_gaps(), [(partition(0), Gap::CreatedAgain)]);
+    assert!(world.fetches.assignment(&partition(0)) > Some(before), "old progress is void");
 }

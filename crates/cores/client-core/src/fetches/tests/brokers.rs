@@ -35,6 +35,7 @@ pub(super) struct Log {
     pub(super) visible: Vec<i64>,
     /// First offset and marker.
     aborted: Vec<(i64, i64)>,
+    pub(super) start: i64,
     pub(super) epoch: i32,
     pub(super) prefers: Option<i32>,
 }
@@ -96,7 +97,7 @@ impl Log {
         };
         if wanted.current_leader_epoch != self.epoch {
             data.error_code = ErrorCode::FencedLeaderEpoch.code();
-        } else if wanted.fetch_offset > self.end() {
+        } else if !(self.start..=self.end()).contains(&wanted.fetch_offset) {
             data.error_code = ErrorCode::OffsetOutOfRange.code();
         } else if let Some(replica) = self.prefers.filter(|replica| *replica != node.0) {
             data.preferred_read_replica = replica;
@@ -137,9 +138,10 @@ impl Brokers {
             Request::Fetch { node, request, .. } => Answer::Fetch(self.fetch(node, request)),
             Request::Offsets(_, mut request) => {
                 let found = request.topics.remove(0).partitions.into_iter().map(|wanted| {
-                    let end = self.logs[wanted.partition_index as usize].end();
+                    let log = &self.logs[wanted.partition_index as usize];
+                    let end = log.end();
                     let offset = match wanted.timestamp {
-                        -2 => 0,
+                        -2 => log.start,
                         -1 => end,
                         // All records have the time 1.
                         0 | 1 if end > 0 => 0,
