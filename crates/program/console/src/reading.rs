@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
@@ -60,7 +61,7 @@ pub(crate) fn offset_count(ranges: &[proto::SearchRange]) -> i64 {
     ranges.iter().map(|it| it.end_offset() - it.start_offset).fold(0, i64::saturating_add)
 }
 
-/// One call, as the visitor.
+/// One call, as the visitor. A request without an isolation level finds only committed records.
 pub(crate) async fn search(
     visit: &Visit,
     request: proto::SearchRequest,
@@ -69,8 +70,16 @@ pub(crate) async fn search(
     Ok(visit.gateway.waiting(SEARCH_WAIT).consumer().search(request).await?.into_inner())
 }
 
-/// The whole record that the address names.
+/// The whole record that the address names, also if it is aborted or not yet readable with `read_committed`.
 pub(crate) async fn named_record(visit: &Visit) -> Result<proto::FoundRecord, Problem> {
+    named_record_at(visit, IsolationLevel::ReadUncommitted).await
+}
+
+/// The same, for a reader with this isolation level.
+pub(crate) async fn named_record_at(
+    visit: &Visit,
+    isolation: IsolationLevel,
+) -> Result<proto::FoundRecord, Problem> {
     let topic = visit.required("topic")?;
     let (Some(partition), Some(offset)) =
         (visit.number("partition")?, visit.number::<i64>("offset")?)
@@ -81,6 +90,7 @@ pub(crate) async fn named_record(visit: &Visit) -> Result<proto::FoundRecord, Pr
         ranges: vec![range(topic, partition, offset..offset.saturating_add(1))],
         // When searching backwards, an offset beyond the end of the log is not an error.
         order: proto::SearchOrder::NewestFirst.into(),
+        isolation_level: isolation.into(),
         decode: true,
         ..Default::default()
     };
@@ -98,11 +108,12 @@ pub(crate) async fn bounds(
     gateway: &Gateway,
     topic: &str,
     partitions: impl Iterator<Item = i32>,
+    isolation: IsolationLevel,
 ) -> Result<Vec<Result<Range<i64>, Problem>>, Problem> {
     let partitions: Vec<_> = partitions.map(|partition| (topic, partition)).collect();
     let (starts, ends) = tokio::try_join!(
-        list_offsets(gateway, partitions.clone(), proto::OffsetSpec::Earliest, 0),
-        list_offsets(gateway, partitions, proto::OffsetSpec::Latest, 0),
+        list_offsets(gateway, partitions.clone(), proto::OffsetSpec::Earliest, 0, isolation),
+        list_offsets(gateway, partitions, proto::OffsetSpec::Latest, 0, isolation),
     )?;
     let range = |(start, end): (proto::ListedOffset, proto::ListedOffset)| {
         Problem::check(start.error.or(end.error))?;
@@ -118,6 +129,7 @@ pub(crate) async fn list_offsets(
     partitions: Vec<(&str, i32)>,
     spec: proto::OffsetSpec,
     timestamp_ms: i64,
+    isolation: IsolationLevel,
 ) -> Result<Vec<proto::ListedOffset>, Problem> {
     let mut listed = Vec::with_capacity(partitions.len());
     for chunk in partitions.chunks(QUERIES_PER_CALL) {
@@ -135,7 +147,7 @@ pub(crate) async fn list_offsets(
         let queries: Vec<_> = chunk.iter().zip(&is_led).filter_map(query).collect();
         let mut answers = Vec::new().into_iter();
         if !queries.is_empty() {
-            let request = proto::ListOffsetsRequest { queries, ..Default::default() };
+            let request = proto::ListOffsetsRequest { queries, isolation_level: isolation.into() };
             answers =
                 gateway.consumer().list_offsets(request).await?.into_inner().offsets.into_iter();
         }

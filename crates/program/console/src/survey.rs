@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use thalweg_doctor::{Facts, Finding};
 use thalweg_panics::contained;
+use thalweg_proto::common::v1::IsolationLevel::ReadUncommitted;
 use thalweg_proto::consumer::v1::OffsetSpec;
 use tokio::sync::{Notify, RwLock, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -193,7 +194,7 @@ async fn take(
     });
     let at = Instant::now();
     let partitions: Vec<_> = partitions.collect();
-    let list = |spec| reading::list_offsets(gateway, partitions.clone(), spec, 0);
+    let list = |spec| reading::list_offsets(gateway, partitions.clone(), spec, 0, ReadUncommitted);
     let (starts, ends) = tokio::join!(list(OffsetSpec::Earliest), list(OffsetSpec::Latest));
     // The findings matter most when a broker is silent, so they do not depend on the rates.
     let [starts, ends] =

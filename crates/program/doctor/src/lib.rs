@@ -12,6 +12,7 @@ mod facts;
 mod finding;
 pub mod growth;
 pub mod limits;
+pub mod readers;
 mod rules;
 mod view;
 

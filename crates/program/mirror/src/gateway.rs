@@ -202,6 +202,7 @@ impl<T: Transport + Clone + Sync> Cluster for Gateway<T> {
     async fn read(&self, pair: &Pair, from: Offset, max_bytes: u32) -> Result<Bytes, Error> {
         let request = FetchRequest {
             max_bytes,
+            isolation_level: IsolationLevel::ReadUncommitted.into(),
             format: FetchFormat::BatchesAndMarkers.into(),
             ..Default::default()
         };

@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use thalweg_notation::hidden::escaped;
+use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1::{Record, SearchOrder, SearchRange, SearchRequest};
 
 use crate::Gateway;
@@ -113,7 +114,10 @@ impl Letter {
         let range = SearchRange { topic, partition, start_offset: offset, end_offset, error: None };
         // Forwards, an offset beyond the end of the log would remain until it is written.
         let order = SearchOrder::NewestFirst.into();
-        let mut request = SearchRequest { ranges: vec![range], order, ..Default::default() };
+        // The queue has delivered this record, whatever its isolation level is.
+        let isolation_level = IsolationLevel::ReadUncommitted.into();
+        let mut request =
+            SearchRequest { ranges: vec![range], order, isolation_level, ..Default::default() };
         while !request.ranges.is_empty() {
             let mut page = gateway.search(&request).await?;
             if let Some(found) = page.records.pop() {

@@ -79,10 +79,10 @@ pub(crate) fn compression(value: i32) -> Result<CompressionType, Error> {
 
 pub(crate) fn isolation_level(value: i32) -> Result<IsolationLevel, Error> {
     match common::IsolationLevel::try_from(value) {
-        Ok(common::IsolationLevel::Unspecified | common::IsolationLevel::ReadUncommitted) => {
-            Ok(IsolationLevel::ReadUncommitted)
+        Ok(common::IsolationLevel::Unspecified | common::IsolationLevel::ReadCommitted) => {
+            Ok(IsolationLevel::ReadCommitted)
         }
-        Ok(common::IsolationLevel::ReadCommitted) => Ok(IsolationLevel::ReadCommitted),
+        Ok(common::IsolationLevel::ReadUncommitted) => Ok(IsolationLevel::ReadUncommitted),
         Err(_) => Err(Error::invalid_request(format!("invalid value {value} for isolation_level"))),
     }
 }

@@ -102,12 +102,15 @@ impl Link {
             None => purpose.topics.to_vec(),
         };
         let (mut topics, mut leaderless) = (PartitionCounts::new(), Partitions::new());
+        let mut topic_ids = BTreeMap::new();
         for name in names {
-            let leaders = leaders_through_gateway(&server, &name, &purpose).await?;
+            let described = describe_through_gateway(&server, &name, &purpose).await?;
+            let leaders = leaders_of(&described);
+            topic_ids.insert(described.name, described.topic_id);
             leaderless.extend(without_leader(&name, &leaders));
             topics.insert(name, leaders.len());
         }
-        let bridge = Bridge::new(server, topics.clone(), purpose.writing);
+        let bridge = Bridge::new(server, topics.clone(), topic_ids, purpose.writing);
         Ok(Self { client: bridge.connect().await?, topics, leaderless, bridge: Some(bridge) })
     }
 
@@ -190,11 +193,11 @@ async fn leaders_directly(
     Ok(described.values().flat_map(|it| &it.partitions).map(|it| it.leader.is_some()).collect())
 }
 
-async fn leaders_through_gateway(
+async fn describe_through_gateway(
     server: &Server,
     name: &TopicName,
     purpose: &Purpose<'_>,
-) -> Result<Leaders, Failure> {
+) -> Result<TopicDescription, Failure> {
     // A reader begins with the partitions that have a leader.
     let described = match purpose.writing {
         Some(_) => server.describe_led_topic(name.as_str()).await,
@@ -212,7 +215,7 @@ async fn leaders_through_gateway(
     };
     match described.partitions.len() {
         0 => Err(Failure::Protocol(format!("topic {name} has no partitions"))),
-        _ => Ok(leaders_of(&described)),
+        _ => Ok(described),
     }
 }
 

@@ -129,6 +129,16 @@ async fn apply(
         }
         forbidden.clear();
     }
+    if let Some((step @ Step::CreateTopic(name, _), _)) = forbidden.first()
+        && let Some(right) = check::lacking_to_see(&server, step).await?
+    {
+        let reason = format!(
+            "you cannot see whether it exists, because you lack {right}. To create it, you also \
+             need {}",
+            step.right()
+        );
+        return Err(of_topic(name, reason));
+    }
     if let Some((step, failure)) = forbidden.into_iter().next().or(refused) {
         return Err(match (failure, step.topic()) {
             (Failure::Refused { error, .. }, Some(name)) => of_topic(name, error.to_string()),

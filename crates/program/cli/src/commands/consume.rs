@@ -16,7 +16,7 @@ pub(crate) mod search;
 mod subscription;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use thalweg_client::ConsumerBuilder;
+use thalweg_client::{ConsumerBuilder, Gap, TopicPartition};
 
 use crate::arguments::values::{Bootstrap, StartAt};
 use crate::client::link::{Link, Purpose};
@@ -69,7 +69,7 @@ async fn read(link: &Link, bootstrap: &Bootstrap, arguments: &Consume) -> Result
         return newest_first::run(&Server::at(bootstrap)?, arguments, ranges, late).await;
     }
     if search::filter(&arguments.filter).is_some() {
-        return search::run(&Server::at(bootstrap)?, arguments, ranges, late).await;
+        return search::run(&Server::at(bootstrap)?, link, arguments, ranges, late).await;
     }
     if arguments.count == Some(0) {
         return Ok(());
@@ -105,6 +105,10 @@ fn check_group_start(from: StartAt) -> Result<(), Failure> {
                    partitions without a committed offset; to change committed offsets, use \
                    `thalweg group reset`";
     Err(Failure::Usage(message.to_owned()))
+}
+
+fn tell_gap(partition: &TopicPartition, gap: Gap) {
+    eprintln!("thalweg: {partition}: {gap}");
 }
 
 /// The settings that are the same with and without a group.

@@ -7,8 +7,11 @@ mod job;
 mod scrub;
 pub(super) mod trash;
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use serde_json::json;
+use thalweg_doctor::readers::{NAMED_GROUPS_MAX, Readers};
 use thalweg_doctor::{View, advice, growth};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::delete_records_request::Records;
@@ -185,12 +188,33 @@ async fn delete_records(
     format: OutputFormat,
 ) -> Result<(), Failure> {
     let topic = request.topic.clone();
+    let readers = Readers::of(&mut server.admin(), &mut server.security(), &topic).await;
     let response = server.answer(server.admin().delete_records(request).await)?;
+    warn_of_losses(&readers, &response.partitions);
     let answers = response.partitions.into_iter().map(|deleted| {
         let result = format!("begins at offset {}", deleted.log_start_offset());
         Answer::new(format!("{topic}:{}", deleted.partition), &result, deleted.error)
     });
     write_answers(format, &answers.collect::<Vec<_>>())
+}
+
+/// `readers` is from before the deletion.
+fn warn_of_losses(readers: &Readers, deleted: &[proto::DeletedRecords]) {
+    let starts: BTreeMap<_, _> =
+        deleted.iter().filter_map(|it| Some((it.partition, it.log_start_offset?))).collect();
+    let losses = readers.losses(|partition| starts.get(&partition).copied());
+    for (group, count) in losses.iter().take(NAMED_GROUPS_MAX) {
+        let (group, records) =
+            (super::group::names::shown(group), output::counted(*count, "record"));
+        eprintln!("warning: The group {group} loses up to {records} that it had not read.");
+    }
+    if losses.len() > NAMED_GROUPS_MAX {
+        let groups = output::counted(losses.len() - NAMED_GROUPS_MAX, "more group");
+        eprintln!("warning: Unread records are also gone for {groups}.");
+    }
+    if !readers.is_complete && !starts.is_empty() {
+        eprintln!("warning: Not all groups could be checked for records that they had not read.");
+    }
 }
 
 async fn add_partitions(

@@ -1,4 +1,4 @@
-//! A group that reads the load through gRPC's Subscribe, with the default settings, and sends `done` for each record.
+//! A group that reads the load through gRPC's Subscribe, and sends `done` for each record.
 //!
 //! It joins before the first write, so it must get every record although its reset policy is `latest`. After a failure it may get some again.
 
@@ -10,8 +10,8 @@ use thalweg_notation::amounts::counted;
 use thalweg_proto::consumer::v1::subscribe_request::Message as Request;
 use thalweg_proto::consumer::v1::subscribe_response::Message as Response;
 use thalweg_proto::consumer::v1::{
-    CommitNow, CommittedOffset, CommittedOffsetsRequest, RecordRef, RecordRefs, SubscribeRequest,
-    SubscribeStart,
+    CommitNow, CommittedOffset, CommittedOffsetsRequest, OffsetReset, RecordRef, RecordRefs,
+    SubscribeRequest, SubscribeStart,
 };
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::sleep;
@@ -131,6 +131,7 @@ impl<'a> Group<'a> {
         self.send(Request::Start(SubscribeStart {
             group_id: run.names.of(Part::Load),
             topics: vec![run.names.of(Part::Load)],
+            offset_reset: OffsetReset::Latest.into(),
             resume_member_id: self.member_id.borrow().clone(),
             ..SubscribeStart::default()
         }));

@@ -150,7 +150,8 @@ pub(crate) async fn look_up(
         spec: spec.into(),
         ..OffsetQuery::default()
     };
-    let request = ListOffsetsRequest { queries: vec![query], ..ListOffsetsRequest::default() };
+    let isolation_level = IsolationLevel::ReadUncommitted.into();
+    let request = ListOffsetsRequest { queries: vec![query], isolation_level };
     let listed = run.gateway.consumer().list_offsets(request).await?.into_inner().offsets.pop();
     let mut listed = listed.ok_or_else(|| Fault::wrong("the response lacks the partition"))?;
     Fault::check(listed.error.take())?;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use http::StatusCode;
 use maud::{Markup, html};
 use thalweg_metadata_core::access::AUDIT_TOPIC;
+use thalweg_proto::common::v1::IsolationLevel::ReadUncommitted;
 use thalweg_proto::consumer::v1::OffsetSpec;
 use thalweg_proto::security::v1::{AuditEvent, ListAuditEventsRequest};
 use thalweg_types::access::Operation;
@@ -99,7 +100,9 @@ async fn events(visit: &Visit) -> Result<Markup, Problem> {
 
 async fn offsets(visit: &Visit) -> Result<Range<i64>, Problem> {
     let until_ms = visit.time_ms("until")?;
-    let log = match Problem::first(reading::bounds(&visit.gateway, AUDIT_TOPIC, 0..1).await?)? {
+    let log = match Problem::first(
+        reading::bounds(&visit.gateway, AUDIT_TOPIC, 0..1, ReadUncommitted).await?,
+    )? {
         Err(problem) if problem.status == StatusCode::NOT_FOUND => return Ok(0..0),
         log => log?,
     };
@@ -107,7 +110,14 @@ async fn offsets(visit: &Visit) -> Result<Range<i64>, Problem> {
     if let (None, Some(until_ms)) = (end, until_ms) {
         let at = vec![(AUDIT_TOPIC, 0)];
         let listed = Problem::first(
-            reading::list_offsets(&visit.gateway, at, OffsetSpec::Timestamp, until_ms).await?,
+            reading::list_offsets(
+                &visit.gateway,
+                at,
+                OffsetSpec::Timestamp,
+                until_ms,
+                ReadUncommitted,
+            )
+            .await?,
         )?;
         Problem::check(listed.error)?;
         end = listed.offset;

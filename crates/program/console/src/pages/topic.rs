@@ -7,6 +7,7 @@ use maud::{Markup, html};
 use thalweg_metadata_core::Partition;
 use thalweg_notation::amounts;
 use thalweg_proto::admin::v1 as proto;
+use thalweg_proto::common::v1::IsolationLevel::ReadUncommitted;
 use thalweg_types::PartitionIndex;
 use thalweg_types::access::Operation;
 
@@ -147,7 +148,7 @@ async fn partitions(
 ) -> Result<Markup, Problem> {
     let slice = widgets::slice(visit, "skip", &topic.partitions)?;
     let indexes = slice.items.iter().map(|partition| partition.partition);
-    let bounds = reading::bounds(&visit.gateway, &topic.name, indexes).await;
+    let bounds = reading::bounds(&visit.gateway, &topic.name, indexes, ReadUncommitted).await;
     let bounds = bounds.unwrap_or_else(|problem| vec![Err(problem); slice.items.len()]);
     let failure = bounds.iter().find_map(|bounds| bounds.as_ref().err());
     let image = visit.shared.parts.feed.image();

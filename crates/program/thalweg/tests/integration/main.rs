@@ -1,5 +1,6 @@
 //! The program as a shell runs it.
 
+mod changed_logs;
 mod client_commands;
 mod closed_pipes;
 mod cluster_command;

@@ -115,6 +115,11 @@ fn files(stage: &Stage) {
         assert_says(&stage.run(SEEING, &compare, 3), "secret");
         assert_says(&stage.run(BLIND, &compare, 0), "not everything is compared or pruned");
     });
+    stage.with(&["alter-configs --topic open"], || {
+        let file = stage.write("open.toml", "[[topics]]\nname = \"open\"\n");
+        let told = stage.run(SEEING, &format!("apply {file}"), 2);
+        assert_says(&told, "cannot see whether it exists, because you lack Describe on topic");
+    });
 }
 
 fn import(stage: &Stage) {

@@ -32,18 +32,28 @@ fn code(result: Result<(), Error>) -> ErrorCode {
 
 #[test]
 fn consume_ends_and_counts_right_in_a_log_that_ends_in_aborted_records() {
-    let Some((_server, shell)) = start() else { return };
+    let Some((server, shell)) = start() else { return };
     let mut producer = Producer::start(shell.0, "pay", 0);
     producer.transact(&["1", "2"], Commit);
     producer.transact(&["8"], Abort);
     producer.transact(&["3"], Commit);
     producer.transact(&["9", "9"], Abort);
     shell.until("txn describe pay", "complete-abort");
-    assert_eq!(shell.values("t"), [1, 2, 8, 3, 9, 9]);
-    assert_eq!(shell.values("t --from -3"), [3, 9, 9]);
+    assert_eq!(shell.values("t --isolation read-uncommitted"), [1, 2, 8, 3, 9, 9]);
+    assert_eq!(shell.values("t --isolation read-uncommitted --from -3"), [3, 9, 9]);
 
     Producer::start(shell.0, "open", 0).send("7").unwrap();
-    let committed = |more: &str| shell.values(&format!("t --isolation read-committed {more}"));
+    let committed = |more: &str| shell.values(&format!("t {more}"));
+    let told = finish(&mut shell.command("consume t"), b"").stderr;
+    assert_says(&told, "an open transaction holds back up to 1 record;");
+    let page = |path: &str| thalweg_testkit::cluster::get(server.http(), path).unwrap();
+    let list = page("/topic/records?topic=t");
+    assert_says(&list, "An open transaction holds back up to 1 newer record.");
+    assert_eq!([0, 3, 10].map(|it| list.contains(&format!("offset={it}\""))), [true, false, false]);
+    let is_marked = |offset: i64| {
+        page(&format!("/topic/record?topic=t&partition=0&offset={offset}")).contains("is aborted")
+    };
+    assert_eq!([0, 3, 10].map(is_marked), [false, true, true]);
     assert_eq!(committed(""), [1, 2, 3]);
     assert_eq!(committed("--from -1"), [3]);
     assert_eq!(committed("--from -2"), [2, 3]);

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use tokio::time::sleep;
@@ -59,6 +60,7 @@ pub(crate) async fn fetch(
         partitions: vec![partition],
         min_bytes: 1,
         max_wait_ms,
+        isolation_level: IsolationLevel::ReadUncommitted.into(),
         ..Default::default()
     };
     let answer = client.fetch(request).await.ok()?.into_inner();
@@ -80,7 +82,8 @@ pub(super) async fn end_of(client: &mut ConsumerClient<Channel>, place: &Place) 
         spec: proto::OffsetSpec::Latest.into(),
         ..Default::default()
     };
-    let request = proto::ListOffsetsRequest { queries: vec![query], ..Default::default() };
+    let isolation_level = IsolationLevel::ReadUncommitted.into();
+    let request = proto::ListOffsetsRequest { queries: vec![query], isolation_level };
     let answer = client.list_offsets(request).await.ok()?.into_inner();
     let listed = answer.offsets.into_iter().next()?;
     if listed.error.is_some() { None } else { listed.offset }

@@ -114,8 +114,8 @@ impl Caller {
             let Place { topic, partition } = place.clone();
             let query =
                 consumer::OffsetQuery { topic, partition, spec: spec.into(), ..Default::default() };
-            let request =
-                consumer::ListOffsetsRequest { queries: vec![query], ..Default::default() };
+            let isolation_level = IsolationLevel::ReadUncommitted.into();
+            let request = consumer::ListOffsetsRequest { queries: vec![query], isolation_level };
             let listed = self.call(self.consumer().list_offsets(request))?.offsets.pop()?;
             listed.offset.filter(|_| listed.error.is_none())
         })

@@ -1,18 +1,21 @@
 //! A group that starts at the latest offset still reads an added partition from its beginning.
 
 use serde_json::Value;
+use thalweg_kafka::messages::offset_fetch::OffsetFetchRequestTopic;
+use thalweg_kafka::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use thalweg_testkit::members::{Member, What};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{Client, Cluster, Library, Operator, Server, Shape, finish, wait_until};
 
 use crate::releases::unpack_program;
+use crate::tiered_storage::call;
 
 const SETTINGS: [(&str, &str); 3] = [
     ("coordinator.groups.initial_rebalance_delay_ms", "0"),
     ("coordinator.groups.consumer_heartbeat_interval_ms", "500"),
     ("broker.offsets_topic_partitions", "1"),
 ];
-const CONFIG: &str = "thalweg.read.added.partitions=true";
+const CONFIG: &str = "thalweg.read.added.partitions=false";
 
 /// A topic of one partition, with a record that no group of these tests may read.
 fn create(operator: &impl Operator) {
@@ -75,7 +78,7 @@ fn a_member_that_joins_after_the_change_reads_it_in_both_protocols() {
     protocols.iter().for_each(|protocol| first_member(&server, protocol, protocol).leave());
     let warnings = grow(&server);
     assert!(warnings.contains("Most keys go to another partition"), "{warnings}");
-    assert!(warnings.contains("the new partitions: classic, consumer."), "{warnings}");
+    assert_eq!(warnings.lines().count(), 1, "{warnings}");
     for protocol in protocols {
         let row = lag(&server, protocol, 1);
         assert_eq!((&row["committed_offset"], &row["lag_records"]), (&Value::Null, &3.into()));
@@ -99,6 +102,29 @@ fn a_reset_and_a_deleted_offset_keep_their_meaning() {
 }
 
 #[test]
+fn a_kafka_client_skips_it_only_in_a_group_that_asks_for_that() {
+    let Some(server) = Server::start_with("a group without added partitions", &SETTINGS) else {
+        return;
+    };
+    create(&server);
+    for group in ["default", "skipping"] {
+        server.ok(&format!("group reset {group} --topic orders --to latest"));
+    }
+    server.ok(&format!("config set group skipping {CONFIG}"));
+    grow(&server);
+    let offsets = |group: &str| -> Vec<_> {
+        let topic =
+            OffsetFetchRequestTopic { name: "orders".into(), partition_indexes: vec![0, 1, 2] };
+        let (group_id, topics) = (group.into(), Some(vec![topic]));
+        let request = OffsetFetchRequest { group_id, topics, ..Default::default() };
+        let response: OffsetFetchResponse = call(server.kafka(), 7, request);
+        response.topics[0].partitions.iter().map(|it| it.committed_offset).collect()
+    };
+    assert_eq!(offsets("default"), [1, 0, -1], "the last partition does not exist");
+    assert_eq!(offsets("skipping"), [1, -1, -1]);
+}
+
+#[test]
 fn a_coordinator_that_is_killed_between_the_change_and_the_assignment_loses_nothing() {
     let shape = Shape::new(1, 1, 1).short_sessions().coordinators(1);
     let shape = SETTINGS.iter().fold(shape, |shape, (key, value)| shape.with(key, value));
@@ -108,8 +134,7 @@ fn a_coordinator_that_is_killed_between_the_change_and_the_assignment_loses_noth
     create(&cluster);
     let running = first_member(&cluster, "running", "consumer");
     first_member(&cluster, "stopped", "classic").leave();
-    let warnings = grow(&cluster);
-    assert!(warnings.contains("the new partitions: stopped."), "{warnings}");
+    grow(&cluster);
     cluster.kill(Party::Coordinator(1));
     cluster.restart(Party::Coordinator(1));
     assert_reads_the_added_partition(&subscribe(&cluster, "stopped", "classic"));
@@ -156,12 +181,12 @@ fn a_group_of_release_0_5_0_reads_a_partition_that_is_added_after_the_upgrade() 
     server.ok("cluster features --latest");
     server.ok(&setting);
     assert_eq!(lag(&server, "group", 0)["committed_offset"], 1);
-    assert!(!grow(&server).contains("may skip"));
+    grow(&server);
     assert_reads_the_added_partition(&subscribe(&server, "group", "consumer"));
 }
 
 /// The first member commits nothing, because it has read nothing.
-fn reads_it_with_the_config(library: Library, strategies: &[&str]) {
+fn reads_it_by_default(library: Library, strategies: &[&str]) {
     let test = format!("{library:?} reads an added partition");
     let Some(client) = Client::find(library, &test) else { return };
     let Some(server) = Server::start_with(&test, &SETTINGS) else { return };
@@ -175,11 +200,7 @@ fn reads_it_with_the_config(library: Library, strategies: &[&str]) {
         first.leave();
         assert_eq!(read(&first), []);
     }
-    for group in strategies {
-        server.ok(&format!("config set group {group} {CONFIG}"));
-    }
-    let warnings = grow(&server);
-    assert!(!warnings.contains("may skip"), "{warnings}");
+    grow(&server);
     strategies
         .iter()
         .map(join)
@@ -189,11 +210,11 @@ fn reads_it_with_the_config(library: Library, strategies: &[&str]) {
 }
 
 #[test]
-fn librdkafka_reads_it_with_the_config_in_both_protocols() {
-    reads_it_with_the_config(Library::Librdkafka, &["range", "consumer"]);
+fn librdkafka_reads_it_by_default_in_both_protocols() {
+    reads_it_by_default(Library::Librdkafka, &["range", "consumer"]);
 }
 
 #[test]
-fn java_reads_it_with_the_config_in_both_protocols() {
-    reads_it_with_the_config(Library::Java, &["range", "consumer"]);
+fn java_reads_it_by_default_in_both_protocols() {
+    reads_it_by_default(Library::Java, &["range", "consumer"]);
 }

@@ -160,7 +160,10 @@ fn move_in_and_back(release: KafkaRelease) {
     assert!(checked.contains("orders: equal; 50 ") && checked.contains("payments: equal; 6 "));
     assert_same("read-uncommitted");
     assert_same("read-committed");
-    assert_eq!(terminal.ok("consume payments"), "first\naborted\nlast\n");
+    assert_eq!(
+        terminal.ok("consume payments --isolation read-uncommitted"),
+        "first\naborted\nlast\n"
+    );
     assert_eq!(terminal.ok("consume payments --isolation read-committed"), "first\nlast\n");
     let configs = |topic| terminal.json(&format!("topic describe {topic}"))[0]["configs"].take();
     assert_eq!(configs("orders")["cleanup.policy"], "compact");

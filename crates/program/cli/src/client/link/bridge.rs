@@ -4,8 +4,10 @@
 //! unchanged, so batching, numbering, retrying and decoding are the client's work.
 
 mod appends;
+mod history;
 mod reads;
 
+use std::collections::BTreeMap;
 use std::future::pending;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -25,6 +27,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 
 use self::appends::Appends;
 pub(crate) use self::appends::Writing;
+use self::history::History;
 use self::reads::Reads;
 use super::PartitionCounts;
 use crate::client::{Failure, Server};
@@ -47,6 +50,7 @@ pub(crate) struct Bridge {
     apis: ApiTable,
     appends: Appends,
     reads: Reads,
+    history: History,
     /// The first call that failed for good.
     failure: Mutex<Option<Failure>>,
     has_failed: Notify,
@@ -56,6 +60,7 @@ impl Bridge {
     pub(super) fn new(
         server: Server,
         topics: PartitionCounts,
+        topic_ids: BTreeMap<String, String>,
         writing: Option<Writing>,
     ) -> Arc<Self> {
         let by_name = |key: ApiKey| VersionRange { max: BY_NAME_MAX, ..key.versions() };
@@ -63,8 +68,8 @@ impl Bridge {
             .with(ApiKey::Produce, by_name(ApiKey::Produce))
             .with(ApiKey::Fetch, by_name(ApiKey::Fetch));
         let (reads, failure, has_failed) = Default::default();
-        let appends = Appends::new(writing);
-        Arc::new(Self { server, topics, apis, appends, reads, failure, has_failed })
+        let (appends, history) = (Appends::new(writing), History::new(topic_ids));
+        Arc::new(Self { server, topics, apis, appends, reads, history, failure, has_failed })
     }
 
     pub(super) async fn connect(self: &Arc<Self>) -> Result<Client, Failure> {

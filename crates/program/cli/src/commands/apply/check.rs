@@ -8,6 +8,7 @@ use thalweg_metadata_core::ARCHIVE_VERSION;
 use thalweg_proto::admin::v1::{DataLoss, DescribeFeaturesRequest};
 use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation::{Describe, DescribeConfigs};
+use thalweg_types::access::Right;
 
 use super::loss::TIERING;
 use super::plan::{Difference, Step};
@@ -78,19 +79,8 @@ pub(super) async fn gaps(
     let mut gaps = Vec::new();
     for (step, _) in forbidden {
         let mut gap = format!("\"{step}\" needs {}", step.right());
-        // Lists leave out what the caller may not see, so the plan takes it for missing.
-        let to_see = match step {
-            Step::CreateTopic(name, _) => Some(Describe.on_topic(name.as_str())),
-            Step::AlterConfigs(Resource::Group(name), _) => Some(DescribeConfigs.on_group(name)),
-            _ => None,
-        };
-        if let Some(right) = to_see {
-            match server.check_right(right).await {
-                Err(failure) if is_forbidden(&failure) => {
-                    gap += &format!(", and may be done already: you also lack {right}");
-                }
-                outcome => outcome?,
-            }
+        if let Some(right) = lacking_to_see(server, step).await? {
+            gap += &format!(", and may be done already: you also lack {right}");
         }
         gaps.push(gap);
     }
@@ -98,6 +88,19 @@ pub(super) async fn gaps(
         gaps.push("whether the changes of ACLs and roles leave an admin, and the permissions that later steps need".to_owned());
     }
     Ok(gaps)
+}
+
+/// Lists leave out what the caller may not see, so the plan takes it for missing. This is the permission that would show it.
+pub(super) async fn lacking_to_see<'a>(
+    server: &Server,
+    step: &'a Step,
+) -> Result<Option<Right<'a>>, Failure> {
+    let right = match step {
+        Step::CreateTopic(name, _) => Describe.on_topic(name.as_str()),
+        Step::AlterConfigs(Resource::Group(name), _) => DescribeConfigs.on_group(name),
+        _ => return Ok(None),
+    };
+    Ok(server.refusal(right).await?.map(|_| right))
 }
 
 /// The step, with the defaults that earlier steps will have changed added as the topic's own configs.

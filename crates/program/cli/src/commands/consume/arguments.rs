@@ -21,7 +21,7 @@ use crate::commands::consume::format::Format;
   thalweg consume --pattern 'orders\\..*' --follow
   thalweg consume orders --group billing
   thalweg consume jobs --queue workers
-  thalweg consume orders --isolation read-committed
+  thalweg consume orders --isolation read-uncommitted
 
 Without --follow, the command stops at the end offsets that the topic had when
 it started. Records of one partition are in order; partitions are interleaved.
@@ -86,8 +86,8 @@ pub(crate) struct Consume {
     #[arg(long, conflicts_with_all = ["follow", "group", "queue", "kafka"])]
     pub(crate) newest_first: bool,
     /// Isolation level. read-committed skips aborted records, and stops at the first open
-    /// transaction.
-    #[arg(long, value_enum, default_value_t = Isolation::ReadUncommitted, value_name = "LEVEL")]
+    /// transaction. read-uncommitted shows all records.
+    #[arg(long, value_enum, default_value_t = Isolation::ReadCommitted, value_name = "LEVEL")]
     pub(crate) isolation: Isolation,
     /// Exit after this many records.
     #[arg(long, short, visible_short_alias = 'n', value_name = "RECORDS")]

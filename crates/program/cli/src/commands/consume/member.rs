@@ -48,7 +48,8 @@ async fn join(client: &Client, arguments: &Consume, group: &str) -> Result<Consu
         )?
         .set("group.protocol", protocol)?
         .set("group.remote.assignor", remote_assignor)?
-        .set("partition.assignment.strategy", classic_assignors)?;
+        .set("partition.assignment.strategy", classic_assignors)?
+        .on_gap(super::tell_gap);
     let consumer = match &arguments.pattern {
         Some(pattern) => consumer.matching(&pattern.text),
         None => consumer.topics(&arguments.topics.iter().map(|it| it.as_str()).collect::<Vec<_>>()),

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::stream::LocalBoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use thalweg_client::Gap;
 use thalweg_client::admin::OffsetSpec;
 use thalweg_notation::start_of_last;
 use thalweg_types::{IsolationLevel, Offset, PartitionIndex, TopicPartition};
@@ -18,6 +19,7 @@ use super::reading::{Ranges, Reading, Source};
 use crate::arguments::values::StartAt;
 use crate::client::link::{Link, PartitionCounts, Partitions};
 use crate::client::{Failure, LEADER_WAIT};
+use crate::output;
 
 /// Partitions whose last records are looked for at the same time.
 const SEARCHES_IN_FLIGHT_MAX: usize = 16;
@@ -99,6 +101,15 @@ async fn ranges(source: Source<'_>, partitions: Partitions) -> Result<Ranges, Fa
         return Ok(Ranges::new());
     }
     let starts = find(source, &wanted, arguments.from).await?;
+    // These come before the ends, so that records which arrive in between do not look held back.
+    let may_be_held = arguments.isolation == Isolation::ReadCommitted
+        && !arguments.follow
+        && arguments.until.is_none();
+    let written = if may_be_held {
+        list_at(source, &wanted, OffsetSpec::Latest, Isolation::ReadUncommitted).await?
+    } else {
+        Offsets::new()
+    };
     let mut ends = Vec::new();
     for end in (!arguments.follow).then_some(StartAt::Latest).into_iter().chain(arguments.until) {
         ends.push(find(source, &wanted, end).await?);
@@ -107,7 +118,37 @@ async fn ranges(source: Source<'_>, partitions: Partitions) -> Result<Ranges, Fa
         let end = ends.iter().filter_map(|ends| ends.get(&partition)).min();
         (partition, start..end.copied().unwrap_or(Offset::MAX))
     };
-    Ok(starts.into_iter().map(range).collect())
+    let mut ranges: Ranges = starts.into_iter().map(range).collect();
+    if matches!(arguments.from, StartAt::Offset(_)) {
+        skip_deleted(&mut ranges, &list_all(source, &wanted, OffsetSpec::Earliest).await?);
+    }
+    tell_held(&ranges, &written);
+    Ok(ranges)
+}
+
+fn skip_deleted(ranges: &mut Ranges, log_starts: &Offsets) {
+    for (partition, range) in ranges {
+        let start = log_starts.get(partition).map(|start| range.end.min(*start));
+        if let Some(start) = start.filter(|start| range.start < *start) {
+            super::tell_gap(partition, Gap::Deleted { position: range.start, start });
+            range.start = start;
+        }
+    }
+}
+
+/// Without this, a topic would seem to end at its first open transaction.
+fn tell_held(ranges: &Ranges, written: &Offsets) {
+    let held = |(partition, range): (_, &Range<Offset>)| {
+        Some(written.get(partition)?.records_since(range.end.max(range.start)).max(0))
+    };
+    let count: i64 = ranges.iter().filter_map(held).sum();
+    if count > 0 {
+        eprintln!(
+            "thalweg: an open transaction holds back up to {}; --isolation read-uncommitted does \
+             not wait for it",
+            output::counted(count, "record")
+        );
+    }
 }
 
 async fn find(
@@ -174,7 +215,16 @@ async fn list(
     partitions: &[TopicPartition],
     spec: OffsetSpec,
 ) -> Result<Offsets, Failure> {
-    let isolation = match source.arguments.isolation {
+    list_at(source, partitions, spec, source.arguments.isolation).await
+}
+
+async fn list_at(
+    source: Source<'_>,
+    partitions: &[TopicPartition],
+    spec: OffsetSpec,
+    isolation: Isolation,
+) -> Result<Offsets, Failure> {
+    let isolation = match isolation {
         Isolation::ReadUncommitted => IsolationLevel::ReadUncommitted,
         Isolation::ReadCommitted => IsolationLevel::ReadCommitted,
     };

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use thalweg_client::{Client, Consumer, Position, Record};
+use thalweg_client::{Client, Consumer, Gap, Position, Record, Records};
 use thalweg_types::{Offset, TopicPartition};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::arguments::Consume;
@@ -28,6 +29,7 @@ pub(super) struct Reading {
     consumer: Consumer,
     /// The remaining range of each partition that is not done.
     ranges: Ranges,
+    gaps: mpsc::UnboundedReceiver<(TopicPartition, Gap)>,
 }
 
 pub(super) fn has_offsets(ranges: &Ranges) -> bool {
@@ -41,8 +43,10 @@ impl Reading {
         let from: Vec<_> =
             ranges.iter().map(|(at, range)| (at.clone(), Position::Offset(range.start))).collect();
         let reader = super::configured(source.client.reader(), source.arguments)?;
-        let consumer = reader.set("auto.offset.reset", "none")?.partitions(&from).build().await?;
-        Ok(Self { consumer, ranges })
+        // Unbounded, as a poll is the only sender, and each is followed by a look at the gaps.
+        let (tell, gaps) = mpsc::unbounded_channel();
+        let reader = reader.on_gap(move |partition, gap| _ = tell.send((partition.clone(), gap)));
+        Ok(Self { consumer: reader.partitions(&from).build().await?, ranges, gaps })
     }
 
     /// Adds these partitions, and continues the others at their current positions.
@@ -66,15 +70,45 @@ impl Reading {
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Record>>, Failure> {
         while !self.is_done() {
             if self.ranges.values().all(|range| range.end == Offset::MAX) {
-                let records = self.consumer.poll().await?;
+                let records = self.poll().await?;
                 return Ok(Some(self.within_ranges(records)));
             }
-            match timeout(QUIET, self.consumer.poll()).await {
+            match timeout(QUIET, self.poll()).await {
                 Ok(records) => return Ok(Some(self.within_ranges(records?))),
                 Err(_) => self.check_positions().await?,
             }
         }
         Ok(None)
+    }
+
+    /// The future may be dropped while it waits.
+    async fn poll(&mut self) -> Result<Records, Failure> {
+        loop {
+            let records = tokio::select! {
+                biased;
+                Some((partition, gap)) = self.gaps.recv() => {
+                    self.judge(&partition, gap)?;
+                    continue;
+                }
+                records = self.consumer.poll() => records?,
+            };
+            while let Ok((partition, gap)) = self.gaps.try_recv() {
+                self.judge(&partition, gap)?;
+            }
+            return Ok(records);
+        }
+    }
+
+    /// After any gap but a deletion, the ranges mean nothing, and what was printed is not in the log.
+    fn judge(&self, partition: &TopicPartition, gap: Gap) -> Result<(), Failure> {
+        let Some(range) = self.ranges.get(partition) else { return Ok(()) };
+        let Gap::Deleted { position, start } = gap else {
+            return Err(Failure::Incomplete(format!("{partition}: {gap}")));
+        };
+        if position < range.end {
+            super::tell_gap(partition, Gap::Deleted { position, start: start.min(range.end) });
+        }
+        Ok(())
     }
 
     fn within_ranges(&mut self, records: impl IntoIterator<Item = Record>) -> Vec<Record> {

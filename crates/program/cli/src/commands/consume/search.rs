@@ -14,6 +14,7 @@ use super::arguments::{Consume, Filter, Isolation};
 use super::plan::Late;
 use super::printer::Printer;
 use super::reading::Ranges;
+use crate::client::link::Link;
 use crate::client::{Failure, Server};
 use crate::output;
 
@@ -39,6 +40,7 @@ pub(super) fn filter(filter: &Filter) -> Option<proto::RecordFilter> {
 
 pub(super) async fn run(
     server: &Server,
+    link: &Link,
     arguments: &Consume,
     plan: Ranges,
     mut late: Late<'_>,
@@ -58,6 +60,9 @@ pub(super) async fn run(
             page = next_page(server, &request), if !is_done => page?,
             else => break,
         };
+        if let Some(bridge) = &link.bridge {
+            bridge.check_topics(request.ranges.iter().map(|range| range.topic.as_str())).await?;
+        }
         printer.print_found(&page.records)?;
         undecided.count(&page);
         request.ranges = page.remaining;

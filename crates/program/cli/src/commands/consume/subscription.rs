@@ -1,6 +1,6 @@
 //! Reads in a group over gRPC, where the gateway is the member. Only records that were written out are acknowledged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1 as proto;
@@ -23,11 +23,14 @@ use proto::subscribe_response::Message as Told;
 /// Requests on their way: an acknowledgement and a grant for each message.
 const REQUESTS_AHEAD_MAX: usize = 16;
 
+/// Written batches that are remembered for each partition. A resumed stream that repeats more of them has the rest written again.
+const REMEMBERED_MAX: usize = 4_096;
+
 pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Result<(), Failure> {
     let mut start = start(arguments, group);
     let mut stream = server.first_stream(|| Stream::open(server, start.clone())).await?;
     let mut writer =
-        GroupWriter { printer: Printer::begin(arguments, Some(server))?, next: BTreeMap::new() };
+        GroupWriter { printer: Printer::begin(arguments, Some(server))?, places: BTreeMap::new() };
     let mut broken_since = None;
     while !writer.printer.has_enough() {
         let next = async {
@@ -62,7 +65,9 @@ pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Re
             Some(Told::Missing(missing)) => {
                 eprintln!("thalweg: waiting for topic {}", missing.topics.join(", "));
             }
-            Some(Told::Warning(warning)) => eprintln!("thalweg: {}", warning.message),
+            Some(Told::Warning(warning)) => {
+                warning.message.lines().for_each(|line| writer.warn(line))
+            }
             Some(Told::Revoking(_)) | None => {}
         }
     }
@@ -145,22 +150,39 @@ fn tell_refusals(committed: proto::SubscribeCommitted) {
 
 struct GroupWriter {
     printer: Printer,
-    /// The next offset of each partition. A batch may begin before it.
-    next: BTreeMap<(String, i32), Offset>,
+    places: BTreeMap<(String, i32), Place>,
+}
+
+/// What to leave out of a partition's batches. Offsets alone cannot say that, because other records may take the place of written ones.
+#[derive(Default)]
+struct Place {
+    /// Where the stream begins, until its first batch has come. That batch may begin earlier.
+    start: Option<Offset>,
+    /// The base offset and the CRC of the last batches, in order. A resumed stream begins at the committed offset, and so repeats some.
+    written: VecDeque<(Offset, u32)>,
 }
 
 impl GroupWriter {
-    /// A resumed stream begins at the committed offsets. Records that were written since are not written again.
     fn begin_at(&mut self, assigned: proto::PartitionsAssigned) {
         for one in assigned.partitions {
-            let next = self.next.entry((one.topic, one.partition)).or_insert(Offset::ZERO);
-            *next = Offset(one.offset).max(*next);
+            self.places.entry((one.topic, one.partition)).or_default().start =
+                Some(Offset(one.offset));
         }
     }
 
     fn forget(&mut self, gone: proto::PartitionsGone) {
         for one in gone.partitions {
-            self.next.remove(&(one.topic, one.partition));
+            self.places.remove(&(one.topic, one.partition));
+        }
+    }
+
+    /// The stream goes on elsewhere in the partition that the line begins with. In doubt, records are written twice.
+    fn warn(&mut self, line: &str) {
+        eprintln!("thalweg: {line}");
+        let name = line.split_once(": ").and_then(|(name, _)| name.rsplit_once('-'));
+        match name.and_then(|(topic, index)| Some((topic.to_owned(), index.parse().ok()?))) {
+            Some(name) => drop(self.places.remove(&name)),
+            None => self.places.clear(),
         }
     }
 
@@ -171,51 +193,78 @@ impl GroupWriter {
     ) -> Result<proto::PartitionPositions, Failure> {
         let mut written = Vec::with_capacity(message.partitions.len());
         for fetched in &message.partitions {
-            let name = (fetched.topic.clone(), fetched.partition);
-            let mut next = self.next.get(&name).copied().unwrap_or(Offset::ZERO);
-            let is_whole = self.write_partition(fetched, &mut next)?;
-            if is_whole {
-                next = next.max(Offset(fetched.next_offset));
-            }
-            self.next.insert(name, next);
             written.push(proto::PartitionPosition {
                 topic: fetched.topic.clone(),
                 partition: fetched.partition,
-                offset: next.0.min(fetched.next_offset),
+                offset: self.write_partition(fetched)?.0,
             });
         }
         self.printer.flush()?;
         Ok(proto::PartitionPositions { partitions: written })
     }
 
-    /// Returns whether all records were written. That is false if the limit on records was reached first.
-    fn write_partition(
-        &mut self,
-        fetched: &proto::FetchedPartition,
-        next: &mut Offset,
-    ) -> Result<bool, Failure> {
+    /// Returns the offset after the records, or that of the first one beyond the limit on records.
+    fn write_partition(&mut self, fetched: &proto::FetchedPartition) -> Result<Offset, Failure> {
         let partition = fetched.partition;
+        let place = self.places.entry((fetched.topic.clone(), partition)).or_default();
         let unreadable = |error: BatchError| {
             Failure::Records(format!("partition {partition}: unreadable batch: {error}"))
         };
-        for bytes in &fetched.batches {
-            for batch in Batches::new(bytes) {
-                let (header, batch) = batch.map_err(unreadable)?;
-                verify_crc(batch, &header).map_err(unreadable)?;
-                let decoded = records(batch, &DecompressLimits::default()).map_err(unreadable)?;
-                for record in &decoded {
-                    let record = record.map_err(unreadable)?;
-                    if record.offset < *next {
-                        continue;
-                    }
-                    if self.printer.has_enough() {
-                        return Ok(false);
-                    }
-                    self.printer.print((&fetched.topic, partition), &(&record).into())?;
-                    *next = record.offset.checked_add(1).unwrap_or(record.offset);
+        for batch in fetched.batches.iter().flat_map(|bytes| Batches::new(bytes)) {
+            let (header, batch) = batch.map_err(unreadable)?;
+            verify_crc(batch, &header).map_err(unreadable)?;
+            let start = place.start.take().unwrap_or(Offset::ZERO);
+            if !place.remember(header.base_offset, header.crc) {
+                continue;
+            }
+            let decoded = records(batch, &DecompressLimits::default()).map_err(unreadable)?;
+            for record in &decoded {
+                let record = record.map_err(unreadable)?;
+                if record.offset < start.max(Offset(fetched.log_start_offset)) {
+                    continue;
                 }
+                if self.printer.has_enough() {
+                    return Ok(record.offset);
+                }
+                self.printer.print((&fetched.topic, partition), &(&record).into())?;
             }
         }
-        Ok(true)
+        Ok(Offset(fetched.next_offset))
+    }
+}
+
+impl Place {
+    /// Returns whether the batch is new.
+    fn remember(&mut self, base_offset: Offset, crc: u32) -> bool {
+        let index = self.written.partition_point(|(base, _)| *base < base_offset);
+        if self.written.get(index) == Some(&(base_offset, crc)) {
+            return false;
+        }
+        // A batch from before all that are remembered says nothing about them.
+        if self.written.front().is_some_and(|(first, _)| base_offset < *first) {
+            return true;
+        }
+        self.written.truncate(index);
+        if self.written.len() == REMEMBERED_MAX {
+            self.written.pop_front();
+        }
+        self.written.push_back((base_offset, crc));
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_same_batch_at_the_same_offset_is_a_repeat() {
+        let mut place = Place::default();
+        let mut are_new = |batches: &[(i64, u32)]| -> Vec<_> {
+            batches.iter().map(|(base, crc)| place.remember(Offset(*base), *crc)).collect()
+        };
+        assert_eq!(are_new(&[(3, 1), (5, 2), (8, 3)]), [true; 3]);
+        assert_eq!(are_new(&[(0, 9), (3, 1), (5, 2)]), [true, false, false]);
+        assert_eq!(are_new(&[(5, 7), (8, 3), (8, 3)]), [true, true, false]);
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1::{ListOffsetsRequest, OffsetQuery, OffsetSpec, SearchRange};
 use tokio::time::timeout;
 
@@ -23,7 +24,8 @@ pub(super) async fn ranges(link: &Link, arguments: &Produce) -> Option<Vec<Searc
         spec: OffsetSpec::Latest.into(),
         ..Default::default()
     });
-    let request = ListOffsetsRequest { queries: queries.collect(), ..Default::default() };
+    let isolation_level = IsolationLevel::ReadUncommitted.into();
+    let request = ListOffsetsRequest { queries: queries.collect(), isolation_level };
     let ends = timeout(READ_TIME_MAX, client.list_offsets(request)).await.ok()?.ok()?;
     let ranges = ends.into_inner().offsets.into_iter().map(|end| {
         let (topic, partition, start_offset) = (end.topic, end.partition, end.offset?);

@@ -128,13 +128,15 @@ pub(crate) enum Topic {
     #[command(group(ArgGroup::new("records").required(true)))]
     #[command(after_help = "Examples:
   thalweg topic delete-records orders --partition 0 --before 1000
-  thalweg topic delete-records orders --all")]
+  thalweg topic delete-records orders --all
+
+The command names the groups that lose records which they had not read.")]
     DeleteRecords {
         name: TopicName,
-        /// Only this partition [default: all].
+        /// Only this partition. Required with --before. Without it, --all empties every partition.
         #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(i32).range(0..))]
         partition: Option<i32>,
-        /// The first offset to keep.
+        /// The first offset to keep in that partition.
         #[arg(long, group = "records", requires = "partition", value_name = "OFFSET")]
         #[arg(value_parser = clap::value_parser!(i64).range(0..))]
         before: Option<i64>,

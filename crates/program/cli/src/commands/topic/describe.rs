@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde_json::json;
 use thalweg_proto::admin::v1 as proto;
+use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_proto::consumer::v1::{ListOffsetsRequest, OffsetQuery, OffsetSpec};
 use thalweg_rpc::Error;
@@ -194,7 +195,8 @@ async fn offsets(
         }
     }
     let ask = async |queries: &[OffsetQuery]| {
-        let request = ListOffsetsRequest { queries: queries.to_vec(), ..Default::default() };
+        let isolation_level = IsolationLevel::ReadUncommitted.into();
+        let request = ListOffsetsRequest { queries: queries.to_vec(), isolation_level };
         let mut client = ConsumerClient::new(server.channel());
         Some(
             timeout(BROKERS_WAIT_MAX, client.list_offsets(request))

@@ -4,9 +4,11 @@ use std::num::NonZeroU32;
 
 use maud::{Markup, html};
 use thalweg_doctor::growth;
+use thalweg_doctor::readers::NAMED_GROUPS_MAX;
 use thalweg_notation::{amounts, units};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::delete_records_request::Records;
+use thalweg_proto::common::v1::IsolationLevel::ReadUncommitted;
 use thalweg_types::access::Operation;
 
 use super::{Confirmation, Field, Next, Plan, filled};
@@ -222,18 +224,22 @@ async fn loss(visit: &Visit) -> Result<Markup, Problem> {
         ));
     }
     let indexes = topic.partitions.iter().map(|partition| partition.partition);
-    let bounds = reading::bounds(&visit.gateway, &topic.name, indexes).await;
+    let bounds = reading::bounds(&visit.gateway, &topic.name, indexes, ReadUncommitted).await;
     let count: Result<i64, _> =
         bounds.and_then(|all| all.into_iter().map(|it| it.map(|it| it.end - it.start)).sum());
     let report = visit.shared.survey.report(visit.now_ms()).await;
     let readers = topic::readers(visit, report.snapshot.as_deref(), &topic.name);
+    let behind: Vec<_> = readers.iter().filter(|(_, lag)| *lag > 0).collect();
     Ok(html! {
         p {
             "Every record of " strong { (text::name(&topic.name)) } " is deleted"
             @if let Ok(count) = count { ": up to " (text::counted(count, "record")) } "."
         }
-        @if let Some((group, lag)) = readers.first().filter(|(_, lag)| *lag > 0) {
+        @for (group, lag) in behind.iter().take(NAMED_GROUPS_MAX) {
             p { "The group " (text::name(group)) " has not read " (text::number(*lag)) " of them." }
+        }
+        @if behind.len() > NAMED_GROUPS_MAX {
+            p { "Unread records also go for " (text::counted(behind.len() - NAMED_GROUPS_MAX, "more group")) "." }
         }
     })
 }

@@ -114,6 +114,9 @@ fn result(visit: &Visit, topic: &TopicDescription, table: &Table<'_>, step: &Ste
     let command = if is_onwards { command } else { command.flag("--newest-first") };
     html! {
         @if let Some(failure) = step.left.failures.first() { (widgets::problem(failure)) }
+        @if step.left.held_count > 0 {
+            p.quiet { "An open transaction holds back up to " (text::counted(step.left.held_count, "newer record")) "." }
+        }
         p.buttons {
             span.quiet { (this) " first." }
             (change::link(&first.clone().with("order", other), &format!("Show {other} first")))

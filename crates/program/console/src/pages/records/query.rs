@@ -8,6 +8,7 @@ use maud::{Markup, html};
 use thalweg_client_core::partitioner::partition_of;
 use thalweg_notation::{Key, StartAt, start_of_last};
 use thalweg_proto::admin::v1::TopicDescription;
+use thalweg_proto::common::v1::IsolationLevel::{ReadCommitted, ReadUncommitted};
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_types::Offset;
 
@@ -31,6 +32,8 @@ const REST_BYTES_MAX: usize = 60_000;
 pub(super) struct Ranges {
     pub(super) open: Vec<proto::SearchRange>,
     pub(super) failures: Vec<Problem>,
+    /// Offsets after the ranges, which open transactions hold back.
+    pub(super) held_count: i64,
 }
 
 /// With the topic and the chosen columns, which the form keeps.
@@ -117,11 +120,21 @@ pub(super) async fn ranges(visit: &Visit, topic: &TopicDescription) -> Result<Ra
     let until = visit.position("until")?;
     let all = super::partitions(visit, topic)?;
     let partitions = likely_partitions(visit, topic).unwrap_or_else(|| all.collect());
-    let logs = reading::bounds(&visit.gateway, &topic.name, partitions.iter().copied()).await?;
+    // These come first, so that records which arrive in between do not look held back.
+    let all = partitions.iter().map(|partition| (topic.name.as_str(), *partition)).collect();
+    let written =
+        reading::list_offsets(&visit.gateway, all, proto::OffsetSpec::Latest, 0, ReadUncommitted)
+            .await?;
+    let logs =
+        reading::bounds(&visit.gateway, &topic.name, partitions.iter().copied(), ReadCommitted)
+            .await?;
+    let held = written.iter().zip(&logs).filter(|_| until.is_none());
+    let held_count =
+        held.filter_map(|(end, log)| Some((end.offset? - log.as_ref().ok()?.end).max(0))).sum();
     let logs: Vec<_> = partitions.into_iter().zip(logs).collect();
     let starts = offsets(visit, &topic.name, &logs, from.unwrap_or(StartAt::Earliest)).await?;
     let ends = offsets(visit, &topic.name, &logs, until.unwrap_or(StartAt::Latest)).await?;
-    let mut ranges = Ranges::default();
+    let mut ranges = Ranges { held_count, ..Ranges::default() };
     for ((partition, _), bounds) in logs.iter().zip(starts.into_iter().zip(ends)) {
         match bounds {
             (Ok(start), Ok(end)) if start >= end => {}
@@ -153,7 +166,7 @@ pub(super) fn rest(visit: &Visit) -> Result<Option<Ranges>, Problem> {
     };
     let open = rest.split('_').map(range).collect::<Option<_>>();
     let open = open.ok_or_else(|| Problem::input("the address of this page is incomplete"))?;
-    Ok(Some(Ranges { open, failures: Vec::new() }))
+    Ok(Some(Ranges { open, ..Ranges::default() }))
 }
 
 /// `None` if there are too many ranges for an address.
@@ -175,7 +188,14 @@ async fn offsets(
     let mut by_time = match position {
         StartAt::Timestamp(time) => {
             let all = logs.iter().map(|(partition, _)| (topic, *partition)).collect();
-            reading::list_offsets(&visit.gateway, all, proto::OffsetSpec::Timestamp, time.0).await?
+            reading::list_offsets(
+                &visit.gateway,
+                all,
+                proto::OffsetSpec::Timestamp,
+                time.0,
+                ReadCommitted,
+            )
+            .await?
         }
         _ => Vec::new(),
     }

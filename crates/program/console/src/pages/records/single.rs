@@ -1,6 +1,7 @@
 //! One record: key, value and headers. The script shows the same below a row of a list.
 
 use maud::{Markup, html};
+use thalweg_proto::common::v1::IsolationLevel::ReadCommitted;
 use thalweg_queue_admin::Letter;
 
 use super::draft::Draft;
@@ -17,7 +18,13 @@ use crate::route::{Action, Address, Route};
 use crate::visit::Visit;
 
 pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
-    let (topic, found) = (visit.required("topic")?, reading::named_record(visit).await?);
+    let topic = visit.required("topic")?;
+    let (found, is_committed) = match reading::named_record_at(visit, ReadCommitted).await {
+        Err(problem) if problem.status == http::StatusCode::NOT_FOUND => {
+            (reading::named_record(visit).await?, false)
+        }
+        found => (found?, true),
+    };
     let record = Excerpt::of(&found);
     let Excerpt { partition, offset, .. } = record;
     let (own, is_raw) =
@@ -44,10 +51,14 @@ pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
         .option("--partition", partition)
         .option("--from", offset)
         .option("--count", 1)
+        .options("--isolation", (!is_committed).then_some("read-uncommitted"))
         .option("--output", "json");
     let content = html! {
         div.record {
             h2 { "Partition " (partition) ", offset " (offset) " " small.quiet { (text::time(record.timestamp_ms)) } }
+            @if !is_committed {
+                p.problem { "Readers of committed records do not get this one: it is aborted, or an open transaction holds it back." }
+            }
             p {
                 @if is_editable { (change::link(&own.clone().at(Route::Write), "Edit and send")) }
                 (change::link(&own.clone().at(Route::Change(Action::SendAgain)).with("to", topic).with("preview", "yes"), "Send again"))

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use maud::{Markup, html};
+use thalweg_proto::common::v1::IsolationLevel::ReadCommitted;
 use thalweg_proto::consumer::v1::{
     OffsetSpec, SearchOrder, SearchRange, SearchRequest, SearchResponse,
 };
@@ -119,7 +120,8 @@ impl Tail {
     /// The new offsets of each partition that has any.
     async fn arrived(&mut self, visit: &Visit, topic: &str) -> Result<Vec<SearchRange>, Problem> {
         let all = self.partitions.clone().map(|partition| (topic, partition)).collect();
-        let listed = match reading::list_offsets(&visit.gateway, all, OffsetSpec::Latest, 0).await {
+        let ends = reading::list_offsets(&visit.gateway, all, OffsetSpec::Latest, 0, ReadCommitted);
+        let listed = match ends.await {
             Ok(listed) => listed,
             Err(problem) => return problem.pass_if_transient().map(|()| Vec::new()),
         };

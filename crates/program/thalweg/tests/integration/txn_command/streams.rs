@@ -126,5 +126,5 @@ fn a_member_of_either_protocol_copies_each_record_once() {
         assert_eq!(lag[0]["partitions"][0]["committed_offset"], 3);
     }
     assert_eq!(shell.values("copy --isolation read-committed"), [1, 2, 3, 1, 2, 3]);
-    assert_eq!(shell.values("copy").len(), 12);
+    assert_eq!(shell.values("copy --isolation read-uncommitted").len(), 12);
 }

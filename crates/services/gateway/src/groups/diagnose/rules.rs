@@ -351,9 +351,9 @@ fn added_partitions(watched: &Watched) -> Option<proto::Diagnosis> {
         row.topic,
         row.partition,
     );
-    let advice = "If this stays so, check the member. A Kafka consumer with \
-                  auto.offset.reset=latest has skipped these records: set the group config \
-                  thalweg.read.added.partitions=true, and restart it before it commits there.";
+    let advice = "If this stays so, check the member. If the group has the config \
+                  thalweg.read.added.partitions=false, a Kafka consumer may have skipped these \
+                  records: unset it, and restart the consumer before it commits there.";
     Some(proto::Diagnosis {
         topic: row.topic.clone(),
         partition: row.partition,
@@ -391,9 +391,7 @@ fn capacity(watched: &Watched, behind: &[&proto::PartitionLag]) -> proto::Diagno
             Kind::AsManyMembersAsPartitions,
             finding,
             "Additional members would be idle. Process records faster (in batches, or in parallel \
-             within a member), or add partitions, which changes how keys map to partitions. For \
-             Kafka consumers, first set the group config thalweg.read.added.partitions=true, or \
-             they may skip the first records of the new partitions.",
+             within a member), or add partitions, which changes how keys map to partitions.",
         )
     }
 }
@@ -430,8 +428,7 @@ fn idle_members(lag: &proto::GroupLag) -> Option<proto::Diagnosis> {
     let advice = if lag.r#type() == proto::GroupType::Streams {
         "These threads have no active task. If that is not intended, lower num.stream.threads."
     } else {
-        "These members are on standby. If that is not intended, stop them or add partitions. For \
-         Kafka consumers, first set the group config thalweg.read.added.partitions=true."
+        "These members are on standby. If that is not intended, stop them or add partitions."
     };
     let told = told(Kind::IdleMember, finding, advice);
     Some(proto::Diagnosis { member_id: first.member_id.clone(), ..told })

@@ -305,7 +305,7 @@ fn an_added_partition_without_a_commit_is_unread_and_its_member_is_not_stuck() {
     skipped.last.partitions[1].committed_offset = None;
     let found = rules::judge(&skipped);
     assert_eq!(kinds(&skipped), [Kind::UnreadPartition]);
-    assert!(found[0].advice.contains("thalweg.read.added.partitions=true"), "{found:?}");
+    assert!(found[0].advice.contains("thalweg.read.added.partitions=false"), "{found:?}");
 }
 
 #[test]

@@ -59,7 +59,8 @@ pub(super) async fn with_small_batches(partition_count: u32) -> Rig {
 
 pub(super) async fn stored(rig: &Rig, partition_count: i32) -> Vec<Vec<String>> {
     let partitions = (0..partition_count).map(|partition| from("orders", partition, 0)).collect();
-    let request = consumer::FetchRequest { partitions, ..Default::default() };
+    let isolation_level = thalweg_proto::common::v1::IsolationLevel::ReadUncommitted.into();
+    let request = consumer::FetchRequest { partitions, isolation_level, ..Default::default() };
     let fetched = rig.consumer().fetch(request).await.unwrap().into_inner();
     fetched.partitions.iter().map(texts).collect()
 }

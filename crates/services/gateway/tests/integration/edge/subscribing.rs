@@ -521,6 +521,6 @@ async fn an_added_partition_begins_at_its_first_record_unless_the_policy_is_none
         }
     };
     assert_eq!(refusal.code, ErrorCode::OffsetOutOfRange);
-    let mut second = Member::enter(&rig, with(proto::OffsetReset::Unspecified)).await;
+    let mut second = Member::enter(&rig, with(proto::OffsetReset::Latest)).await;
     assert_eq!(second.records(1).await, [(1, "new".to_owned())]);
 }

@@ -61,7 +61,7 @@ const IDLE: Duration = Duration::from_secs(15);
 /// A coordinator looks for expired offsets at least every ten minutes.
 const EXPIRY_TIME_MAX: Duration = Duration::from_secs(11 * 60);
 
-const SETTINGS: [(&str, &str); 17] = [
+const SETTINGS: [(&str, &str); 18] = [
     ("controller.snapshot_after_entries", "200"),
     ("broker.log.segment_bytes", "1048576"),
     ("broker.log.max_message_bytes", "1048576"),
@@ -80,6 +80,7 @@ const SETTINGS: [(&str, &str); 17] = [
     ("coordinator.groups.initial_rebalance_delay_ms", "0"),
     ("coordinator.groups.consumer_session_timeout_ms", "10000"),
     ("coordinator.groups.offsets_retention_ms", "10000"),
+    ("coordinator.groups.idle_max", "0"),
     ("coordinator.transactions.id_expiration_ms", "10000"),
 ];
 

@@ -239,6 +239,7 @@ fn a_single_node_serves_on_after_a_jump_and_waits_before_it_deletes() {
     let bucket = tempfile::tempdir().unwrap();
     let own = [
         ("coordinator.groups.offsets_retention_ms", "5000"),
+        ("coordinator.groups.idle_max", "0"),
         ("bucket.url", bucket.path().to_str().unwrap()),
     ];
     let settings = [&SETTINGS[..], &own].concat();

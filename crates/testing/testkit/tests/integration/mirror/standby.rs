@@ -170,7 +170,10 @@ fn a_standby_takes_over_as_planned_and_after_a_disaster() {
     produce(&east, "orders", 10..12);
     // The abort marker has offset 11. Had the transaction stayed open, no later record would be read.
     assert_eq!(east.ok("consume orders --isolation read-committed"), lines(0..12));
-    assert_eq!(east.ok(r"consume orders --from 10 --format %o:%s,"), "10:open,12:10,13:11,");
+    assert_eq!(
+        east.ok("consume orders --from 10 --isolation read-uncommitted --format %o:%s,"),
+        "10:open,12:10,13:11,"
+    );
 
     west.0.server.restart();
     west.end_offset("orders", 0);

@@ -219,7 +219,6 @@ fn a_delayed_record_holds_up_only_its_own_key() {
     let warning =
         finish(&mut server.command_of("topic add-partitions keyed --partitions 2"), b"").stderr;
     assert!(warning.contains("share group keyed keeps order by key"), "{warning}");
-    assert!(!warning.contains("may skip"), "{warning}");
 
     let queue = Queue::new(&server, "timed", "thalweg.share.schedule=true", &[]);
     let (begun, now) =

@@ -56,7 +56,7 @@ fn a_tiered_topic_reads_like_its_twin() {
         assert_eq!((tiered.0, tiered.1), (twin.0, twin.1), "at {at}");
     }
     for (flags, count) in [
-        ("--from earliest", 611),
+        ("--from earliest --isolation read-uncommitted", 611),
         ("--from earliest --isolation read-committed", 608),
         ("--from 301 --until 420 --isolation read-committed", 116),
         ("--from earliest --contains 1-19", 11),

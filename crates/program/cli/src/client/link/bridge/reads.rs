@@ -40,7 +40,7 @@ pub(super) struct Reads {
 
 impl Reads {
     /// The code that the client gets for a partition's result. A transient error, as after an election, makes it ask again.
-    fn code(
+    pub(super) fn code(
         &self,
         partition: (String, i32),
         error: Option<ErrorDetail>,
@@ -50,6 +50,9 @@ impl Reads {
             failing_since.remove(&partition);
             return Ok(ErrorCode::None);
         };
+        if error.code == ErrorCode::OffsetOutOfRange {
+            return Ok(error.code);
+        }
         let what = format!("partition {} of {}", partition.1, partition.0);
         let since = failing_since.entry(partition).or_insert_with(Instant::now);
         let is_gone = error.code == ErrorCode::UnknownTopicOrPartition;
@@ -129,7 +132,15 @@ impl Bridge {
         };
         let ask = || async { self.server.consumer().fetch(call.clone()).await };
         let response = repeated(ask).await.map_err(|status| self.server.failed(status))?;
-        let mut fetched = response.into_inner().partitions.into_iter();
+        let fetched = response.into_inner().partitions;
+        let is_news = |(asked, it): &(&proto::FetchPartition, &proto::FetchedPartition)| {
+            it.error.is_some() || it.next_offset != asked.offset
+        };
+        let with_news = call.partitions.iter().zip(&fetched).filter(is_news);
+        let topics: Vec<_> = with_news.map(|(asked, _)| asked.topic.as_str()).collect();
+        self.check_topics(topics).await?;
+        self.check_fetched(&fetched).await?;
+        let mut fetched = fetched.into_iter();
         let topics = request.topics.iter().map(|topic| {
             let own = topic.partitions.iter().zip(fetched.by_ref());
             let own =

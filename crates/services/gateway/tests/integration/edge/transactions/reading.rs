@@ -26,10 +26,11 @@ async fn a_fetch_moves_past_what_it_leaves_out_and_stops_at_an_open_transaction(
     let rig = rig().await;
     fill(&rig).await;
     begin(&rig, "open", &["open"]).await;
-    let cases: [(_, _, &[&str], _); 3] = [
+    let cases: [(_, _, &[&str], _); 4] = [
         (IsolationLevel::ReadCommitted, 0, &["a"], 5),
         (IsolationLevel::ReadCommitted, 3, &[], 5),
-        (IsolationLevel::Unspecified, 0, &["a", "x", "y", "open"], 6),
+        (IsolationLevel::Unspecified, 0, &["a"], 5),
+        (IsolationLevel::ReadUncommitted, 0, &["a", "x", "y", "open"], 6),
     ];
     for (isolation, offset, expected, next_offset) in cases {
         let request = proto::FetchRequest {
@@ -88,7 +89,9 @@ async fn markers_and_aborted_records_hold_up_neither_a_read_nor_acknowledgements
     end(&rig, begin(&rig, "later", &["b"]).await, Commit).await;
     begin(&rig, "open", &["open"]).await;
     let isolation_level = IsolationLevel::ReadCommitted.into();
-    let mut all = Read::open(&rig.channel, orders()).await;
+    let uncommitted = IsolationLevel::ReadUncommitted.into();
+    let request = proto::ReadRequest { isolation_level: uncommitted, ..orders() };
+    let mut all = Read::open(&rig.channel, request).await;
     assert_eq!(all.rest().await.unwrap(), ["0a", "0x", "0y", "0b", "0open"]);
     for (cursor, expected) in [(String::new(), &["0a", "0b"][..]), (all.cursor, &[])] {
         let request = proto::ReadRequest { isolation_level, cursor, ..orders() };

@@ -1,0 +1,145 @@
+//! What the commands do and say when records are deleted under a reader, or its topic is created again.
+
+use std::fs::File;
+use std::path::Path;
+
+use rustix::process::Signal;
+use thalweg_testkit::{Server, Watched, finish, wait_until};
+
+use crate::shell::{Shell, assert_says};
+
+const SETTINGS: [(&str, &str); 3] = [
+    ("broker.offsets_topic_partitions", "1"),
+    ("coordinator.groups.initial_rebalance_delay_ms", "0"),
+    ("coordinator.groups.consumer_heartbeat_interval_ms", "500"),
+];
+
+/// Writes one batch, whose values are `numbers`.
+fn write(shell: &Shell, topic: &str, numbers: std::ops::Range<i64>) {
+    let lines: String = numbers.map(|number| format!("{number}\n")).collect();
+    finish(&mut shell.command(&format!("produce {topic}")), lines.as_bytes()).expect_success();
+}
+
+fn create_again(shell: &Shell, topic: &str) {
+    shell.ok(&format!("topic delete {topic} --now"));
+    shell.ok(&format!("topic create {topic} --partitions 1"));
+    write(shell, topic, 100..110);
+}
+
+fn by_kafka(server: &Server) -> String {
+    format!("--kafka {}", server.kafka())
+}
+
+/// A reader that has printed the values 0 to 4, and is stopped so that it cannot see the topic missing.
+fn stopped_reader(shell: &Shell, flags: &str, log: &Path) -> Watched {
+    let mut command = shell.command(&format!("consume t {flags}"));
+    command.stdout(File::options().create(true).append(true).open(log).unwrap());
+    let mut reader = Watched::start_logged(flags, &mut command, log);
+    reader.allow_exit();
+    wait_until("the old records are read", || reader.log().contains("4\n"));
+    reader.signal(Signal::STOP);
+    reader
+}
+
+#[test]
+fn a_deletion_names_its_losers_and_they_go_on_at_the_first_remaining_record() {
+    let Some((server, shell)) = Shell::standalone(&SETTINGS) else { return };
+    shell.ok("topic create t --partitions 1");
+    write(&shell, "t", 0..10);
+    for (group, offset) in [("grpc", 2), ("kafka", 5), ("ahead", 6)] {
+        shell.ok(&format!("group reset {group} --topic t --to {offset}"));
+    }
+    shell.ok("queue create jobs --topic t");
+    let deleted =
+        finish(&mut shell.command("topic delete-records t --partition 0 --before 6"), b"");
+    let losers = [("jobs", "6 records"), ("grpc", "4 records"), ("kafka", "1 record")].map(|it| {
+        format!("warning: The group {} loses up to {} that it had not read.", it.0, it.1)
+    });
+    assert_eq!(deleted.stderr.lines().collect::<Vec<_>>(), losers);
+
+    let kafka = by_kafka(&server);
+    for (flags, notice) in [
+        ("--group grpc --from latest".to_owned(), "4 records were deleted"),
+        (format!("--group kafka --from latest {kafka}"), "1 record was deleted"),
+        ("--from 3".to_owned(), "3 records were deleted"),
+        ("--from 3 --where offset>0".to_owned(), "3 records were deleted"),
+        (format!("--from 0 {kafka}"), "6 records were deleted"),
+    ] {
+        let read = finish(&mut shell.command(&format!("consume t --count 4 {flags}")), b"");
+        assert_says(&read.stderr, &format!("thalweg: t-0: {notice}"));
+        assert_eq!(read.expect_success(), "6\n7\n8\n9\n", "{flags}");
+    }
+    assert_says(&shell.fails("consume t --from 11 --follow", 1), "beyond the end of the log");
+}
+
+#[test]
+fn a_topic_that_is_created_again_is_read_whole_or_ends_the_command() {
+    let Some((server, shell)) = Shell::standalone(&SETTINGS) else { return };
+    shell.ok("topic create t --partitions 1");
+    write(&shell, "t", 0..5);
+    let (folder, kafka) = (tempfile::tempdir().unwrap(), by_kafka(&server));
+    let flags = [
+        "--follow".to_owned(),
+        "--follow --where offset>=0".to_owned(),
+        format!("--follow {kafka}"),
+        "--group a".to_owned(),
+        "--group b --protocol classic".to_owned(),
+        format!("--group c {kafka}"),
+        format!("--group d --protocol classic {kafka}"),
+    ];
+    let log = |number: usize| folder.path().join(number.to_string());
+    let start = |(number, flags): (usize, &String)| stopped_reader(&shell, flags, &log(number));
+    let mut readers: Vec<_> = flags.iter().enumerate().map(start).collect();
+    create_again(&shell, "t");
+    readers.iter().for_each(|reader| reader.signal(Signal::CONT));
+    let all: String = (100..110).map(|number| format!("{number}\n")).collect();
+    for (flags, reader) in flags.iter().zip(&mut readers) {
+        if flags.contains("--group") {
+            wait_until(&format!("{flags} has the new records"), || reader.log().contains(&all));
+        } else {
+            assert_eq!(reader.wait_end().code(), Some(1), "{flags}");
+            assert!(!reader.log().contains("109"), "{flags}: {}", reader.log());
+        }
+    }
+}
+
+#[test]
+fn a_queue_counts_the_jobs_of_a_topic_that_is_created_again() {
+    let interval = [("gateway.group_lag_interval_ms", "1000")];
+    let Some((server, shell)) = Shell::standalone(&[&SETTINGS[..], &interval].concat()) else {
+        return;
+    };
+    shell.ok("topic create t --partitions 1");
+    shell.ok("queue create jobs --topic t");
+    create_again(&shell, "t");
+    assert_eq!(shell.json("queue list")[0]["waiting"], 10);
+    let page = |path: &str| thalweg_testkit::cluster::get(server.http(), path).unwrap();
+    assert_says(&page("/queues"), ">10<");
+    wait_until("the metric counts them", || {
+        let is_ours = |line: &str| line.contains("waiting") && line.contains("group=\"jobs\"");
+        page("/metrics").lines().any(|line| is_ours(line) && line.ends_with(" 10"))
+    });
+    assert_eq!(shell.values("t --queue jobs --count 10"), Vec::from_iter(100..110));
+}
+
+#[test]
+fn offsets_outlive_their_retention_only_in_a_topic_that_keeps_records_longer() {
+    let retention = [("coordinator.groups.offsets_retention_ms", "1000")];
+    let Some((_server, shell)) = Shell::standalone(&[&SETTINGS[..], &retention].concat()) else {
+        return;
+    };
+    let topics = [
+        ("week", "retention.ms=7d"),
+        ("endless", "retention.ms=-1"),
+        ("table", "cleanup.policy=compact --config retention.ms=1s"),
+        // Last, so that the others are overdue when it has expired.
+        ("brief", "retention.ms=1s"),
+    ];
+    for (topic, config) in topics {
+        shell.ok(&format!("topic create {topic} --partitions 1 --config {config}"));
+        shell.ok(&format!("group reset {topic} --topic {topic} --to earliest"));
+    }
+    wait_until("the last group has expired", || !shell.ok("group list").contains("brief"));
+    let groups = shell.ok("group list");
+    topics[..3].iter().for_each(|(group, _)| assert_says(&groups, group));
+}
