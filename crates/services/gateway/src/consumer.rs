@@ -15,7 +15,6 @@ mod subscribe;
 
 use std::sync::Arc;
 
-use futures_util::stream::BoxStream;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::stubs::Encoded;
 use thalweg_rpc::context_of;
@@ -24,6 +23,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::registry::Registry;
 use crate::room::Room;
 use crate::shared::Shared;
+use crate::streams::{self, Responses};
 
 pub(crate) use commit::check_commit;
 pub(crate) use stream::unreadable;
@@ -34,14 +34,17 @@ pub(crate) struct ConsumerService(pub(crate) Arc<Shared>, pub(crate) Arc<Registr
 
 #[tonic::async_trait]
 impl proto::consumer_server::Consumer for ConsumerService {
-    type ReadStream = BoxStream<'static, Result<Encoded<proto::ReadResponse>, Status>>;
+    type ReadStream = Responses<Encoded<proto::ReadResponse>>;
 
     async fn read(
         &self,
         request: Request<proto::ReadRequest>,
     ) -> Result<Response<Self::ReadStream>, Status> {
-        let (context, room) = (context_of(&request), Room::of(&request));
-        Ok(Response::new(read::records(Arc::clone(&self.0), Arc::clone(&self.1), request.into_inner(), context, room)))
+        let (shared, registry) = (Arc::clone(&self.0), Arc::clone(&self.1));
+        streams::open(request, |request, context, room| {
+            read::records(shared, registry, request.into_inner(), context, room)
+        })
+        .await
     }
 
     async fn fetch(
@@ -53,16 +56,16 @@ impl proto::consumer_server::Consumer for ConsumerService {
         Ok(Response::new(fetched.await?))
     }
 
-    type FetchStreamStream =
-        BoxStream<'static, Result<Encoded<proto::FetchStreamResponse>, Status>>;
+    type FetchStreamStream = Responses<Encoded<proto::FetchStreamResponse>>;
 
     async fn fetch_stream(
         &self,
         request: Request<Streaming<proto::FetchStreamRequest>>,
     ) -> Result<Response<Self::FetchStreamStream>, Status> {
-        let (context, room) = (context_of(&request), Room::of(&request));
-        let records = stream::records(Arc::clone(&self.0), request.into_inner(), context, room);
-        Ok(Response::new(records))
+        streams::open(request, |request, context, room| {
+            stream::records(Arc::clone(&self.0), request.into_inner(), context, room)
+        })
+        .await
     }
 
     async fn search(
@@ -98,14 +101,15 @@ impl proto::consumer_server::Consumer for ConsumerService {
         Ok(Response::new(commit::committed(&self.0, request.into_inner(), &context).await?))
     }
 
-    type SubscribeStream = BoxStream<'static, Result<Encoded<proto::SubscribeResponse>, Status>>;
+    type SubscribeStream = Responses<Encoded<proto::SubscribeResponse>>;
 
     async fn subscribe(
         &self,
         request: Request<Streaming<proto::SubscribeRequest>>,
     ) -> Result<Response<Self::SubscribeStream>, Status> {
-        let (context, room) = (context_of(&request), Room::of(&request));
-        let records = subscribe::records(Arc::clone(&self.0), request.into_inner(), context, room);
-        Ok(Response::new(records))
+        streams::open(request, |request, context, room| {
+            subscribe::records(Arc::clone(&self.0), request.into_inner(), context, room)
+        })
+        .await
     }
 }

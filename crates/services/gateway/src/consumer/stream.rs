@@ -78,8 +78,9 @@ async fn follow(
     let mut credit = Credit::new(start.credit_bytes)?;
     credit.begin_waiting();
     let starts = std::mem::take(&mut start.partitions);
-    let mut reader = Reader::new(shared, &context.caller, room, terms(start, shared)?);
+    let mut reader = Reader::new(shared, &context.caller, room.clone(), terms(start, shared)?);
     reader.add(fetch::partitions(starts)?.into_iter())?;
+    room.accept();
     // The client may close its side, and then grants no more.
     let (mut failures, mut may_grant) = (Vec::new(), true);
     loop {

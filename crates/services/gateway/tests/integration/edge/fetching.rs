@@ -11,10 +11,10 @@ use thalweg_types::{CompressionType, ErrorCode};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
 
 use crate::edge::rig::{
-    NOW_MS, Rig, assert_refused, batch, batch_to, from, record, records_to, texts, values,
+    NOW_MS, Responses, Rig, assert_refused, batch, batch_to, from, record, records_to, texts,
+    values,
 };
 use crate::nodes::PATIENCE;
 use proto::fetch_stream_request::Message;
@@ -211,7 +211,7 @@ async fn offsets_are_found_by_place_and_time() {
 /// A stream with the side credit is granted on.
 struct Following {
     requests: mpsc::Sender<proto::FetchStreamRequest>,
-    messages: Streaming<proto::FetchStreamResponse>,
+    messages: Responses<proto::FetchStreamResponse>,
 }
 
 async fn follow(rig: &Rig, start: proto::FetchStreamStart) -> Following {
@@ -220,8 +220,7 @@ async fn follow(rig: &Rig, start: proto::FetchStreamStart) -> Following {
         .send(proto::FetchStreamRequest { message: Some(Message::Start(start)) })
         .await
         .unwrap();
-    let messages =
-        rig.consumer().fetch_stream(ReceiverStream::new(outgoing)).await.unwrap().into_inner();
+    let messages = Responses(rig.consumer().fetch_stream(ReceiverStream::new(outgoing)).await);
     Following { requests, messages }
 }
 
@@ -435,8 +434,7 @@ async fn a_stream_that_breaks_the_rules_ends_with_an_error() {
     let (requests, outgoing) = mpsc::channel(1);
     let message = Some(Message::CreditBytes(5));
     requests.send(proto::FetchStreamRequest { message }).await.unwrap();
-    let messages =
-        rig.consumer().fetch_stream(ReceiverStream::new(outgoing)).await.unwrap().into_inner();
+    let messages = Responses(rig.consumer().fetch_stream(ReceiverStream::new(outgoing)).await);
     let mut stream = Following { requests, messages };
     assert_refused(&stream.error().await, ErrorCode::InvalidRequest);
 }

@@ -9,15 +9,15 @@ use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 use tokio::time::timeout;
 use tonic::transport::Channel;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
-use crate::edge::rig::{Rig, assert_refused, from, record, records_to};
+use crate::edge::rig::{Responses, Rig, assert_refused, from, record, records_to};
 use crate::edge::subscribing::produce;
 use crate::nodes::PATIENCE;
 use proto::consumer_client::ConsumerClient;
 
 pub(crate) struct Read {
-    responses: Streaming<proto::ReadResponse>,
+    responses: Responses<proto::ReadResponse>,
     /// Of the last response.
     pub(crate) cursor: String,
 }
@@ -33,7 +33,7 @@ fn after(cursor: &str) -> proto::ReadRequest {
 impl Read {
     pub(crate) async fn open(channel: &Channel, request: proto::ReadRequest) -> Self {
         let responses = ConsumerClient::new(channel.clone()).read(request).await;
-        Self { responses: responses.unwrap().into_inner(), cursor: String::new() }
+        Self { responses: Responses(responses), cursor: String::new() }
     }
 
     /// The records of one response, each as its partition and value, such as `0a`.

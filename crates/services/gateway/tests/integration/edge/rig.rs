@@ -18,6 +18,7 @@ use thalweg_rpc::{Error, MESSAGE_BYTES_MAX, ServerHandle, channel};
 use thalweg_telemetry::Registry;
 use thalweg_types::{CompressionType, ErrorCode, NodeId, Outcome, Timestamp};
 use tonic::transport::Channel;
+use tonic::{Response, Streaming};
 
 use crate::edge::faults::Coordinators;
 use crate::nodes::{Nodes, until};
@@ -37,6 +38,15 @@ pub(crate) struct Rig {
     pub(crate) channel: Channel,
     pub(crate) nodes: Nodes,
     _tap: ServerHandle,
+}
+
+/// The responses of a streaming call. A refusal reads like an error after the headers, as it does in most libraries.
+pub(crate) struct Responses<T>(pub(crate) tonic::Result<Response<Streaming<T>>>);
+
+impl<T> Responses<T> {
+    pub(crate) async fn message(&mut self) -> tonic::Result<Option<T>> {
+        self.0.as_mut().map_err(|refusal| refusal.clone())?.get_mut().message().await
+    }
 }
 
 impl Rig {

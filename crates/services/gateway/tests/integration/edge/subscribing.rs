@@ -9,17 +9,16 @@ use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
 
 use crate::edge::faults::Fault;
-use crate::edge::rig::{Rig, assert_refused, record, records_to, texts};
+use crate::edge::rig::{Responses, Rig, assert_refused, record, records_to, texts};
 use crate::nodes::PATIENCE;
 use proto::subscribe_request::Message as Asked;
 use proto::subscribe_response::Message as Told;
 
 pub(crate) struct Member {
     pub(crate) requests: mpsc::Sender<proto::SubscribeRequest>,
-    pub(crate) stream: Streaming<proto::SubscribeResponse>,
+    pub(crate) stream: Responses<proto::SubscribeResponse>,
 }
 
 pub(crate) fn start() -> proto::SubscribeStart {
@@ -38,8 +37,8 @@ impl Member {
         let (requests, sent) = mpsc::channel(16);
         let member = Self::ask(&requests, Asked::Start(start));
         member.await;
-        let stream = rig.consumer().subscribe(ReceiverStream::new(sent)).await.unwrap();
-        Self { requests, stream: stream.into_inner() }
+        let stream = rig.consumer().subscribe(ReceiverStream::new(sent)).await;
+        Self { requests, stream: Responses(stream) }
     }
 
     pub(crate) async fn ask(requests: &mpsc::Sender<proto::SubscribeRequest>, message: Asked) {
@@ -424,8 +423,8 @@ async fn requests_that_make_no_sense_end_the_stream_with_a_reason() {
     }
     let (requests, sent) = mpsc::channel(1);
     Member::ask(&requests, Asked::CreditBytes(5)).await;
-    let stream = rig.consumer().subscribe(ReceiverStream::new(sent)).await.unwrap();
-    let mut member = Member { requests, stream: stream.into_inner() };
+    let stream = rig.consumer().subscribe(ReceiverStream::new(sent)).await;
+    let mut member = Member { requests, stream: Responses(stream) };
     assert_refused(&member.next().await.unwrap_err(), ErrorCode::InvalidRequest);
 }
 
