@@ -38,7 +38,7 @@ pub struct Position {
     pub offset: Offset,
     /// Of the last record read, or of a later one in the same log. [`LeaderEpoch::NONE`]: not known.
     pub epoch: LeaderEpoch,
-    /// How far tombstones were erased when the reader began. [`Offset::NONE`] until it has seen the log.
+    /// Tombstones below this offset delete no record that was read, so they may be erased. [`Offset::NONE`] until it has seen the log.
     pub erased_to: Offset,
 }
 

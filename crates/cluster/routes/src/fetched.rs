@@ -82,7 +82,8 @@ impl Fetched {
     /// | [`Certainty::InDoubt`] | fails without records to read | passes: doubt comes with every election of a controller |
     /// | [`Certainty::Behind`] | fails | fails without records to read: too few replicas may keep a leader behind for long |
     pub fn check_end(&self, wanted: &Wanted, bounds: &Bounds) -> Result<(), Error> {
-        let has_none = wanted.max_bytes == 0 || wanted.offset >= self.readable_end(bounds.isolation);
+        let has_none =
+            wanted.max_bytes == 0 || wanted.offset >= self.readable_end(bounds.isolation);
         let waits = bounds.min_bytes > 0 && !bounds.max_wait.is_zero();
         let message = match self.certainty {
             Certainty::InDoubt if has_none && !waits => {

@@ -14,13 +14,14 @@ use thalweg_metadata_core::config::Entry;
 use thalweg_proto::admin::v1::ReplicaStatus;
 use thalweg_rpc::Error;
 use thalweg_types::{
-    Caller, Claim, CoordinatorKey, ErrorCode, IsolationLevel, LeaderEpoch, LogIndex, Marker, NodeId, Offset,
-    PartitionIndex, ProducerEpoch, ProducerId, TopicName, TopicPartition,
+    Caller, Claim, CoordinatorKey, ErrorCode, IsolationLevel, LeaderEpoch, LogIndex, Marker,
+    NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicName, TopicPartition,
 };
 
 use crate::brokers::RoutedBrokers;
 use crate::calls::{
-    BrokerStorage, EpochEnd, FetchCall, FetchedPartition, ListedOffset, OffsetQuery, ProduceCall, Produced,
+    BrokerStorage, EpochEnd, FetchCall, FetchedPartition, ListedOffset, OffsetQuery, ProduceCall,
+    Produced,
 };
 use crate::maintenance::MaintenanceCall;
 use crate::transactions::{MarkerAuthor, PartitionProducers, ProducerFilter};

@@ -82,7 +82,7 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// | 3 | see [`HEALTH_LEVEL`] |
 /// | 4 | the configs `group.share.*`; see also [`CHECKPOINT_LEVEL`] and [`CLOCK_LEVEL`] |
 /// | 5 | see [`ADDED_PARTITIONS_LEVEL`], [`DEAD_DISK_LEVEL`] and [`REQUEST_ID_LEVEL`] |
-/// | 6 | a partition's [`FactorRange`](crate::FactorRange); see also [`LOG_START_LEVEL`] |
+/// | 6 | a partition's [`FactorRange`](crate::FactorRange); see also [`LOG_START_LEVEL`], [`REMOTE_ERASURE_LEVEL`] and [`SHARE_TOPICS_LEVEL`] |
 pub const THALWEG_VERSION: &str = "thalweg.version";
 
 /// The level of [`THALWEG_VERSION`] for holes in users' topics and for erasing tombstones. Release 0.1.0 would serve the holes to consumers,
@@ -118,6 +118,14 @@ pub const REQUEST_ID_LEVEL: i16 = 5;
 
 /// The level of [`THALWEG_VERSION`] at which leaders commit their log starts (R22). Release 0.6.0 cannot read that fact.
 pub const LOG_START_LEVEL: i16 = 6;
+
+/// The level of [`THALWEG_VERSION`] at which the fact of a remote log says how far it is clean, and how far its tombstones are erased.
+/// Release 0.6.0 would drop both.
+pub const REMOTE_ERASURE_LEVEL: i16 = 6;
+
+/// The level of [`THALWEG_VERSION`] at which a share group stores the names of its topics. A coordinator of release 0.6.0 would skip that
+/// record, and never delete it.
+pub const SHARE_TOPICS_LEVEL: i16 = 6;
 
 /// The level of [`THALWEG_VERSION`] at which a replication factor follows the number of brokers (BAL10). A controller of release 0.6.0
 /// would drop the range with the partition's next change.
@@ -370,6 +378,15 @@ impl Record {
                 level: HEALTH_LEVEL,
                 subject: "relieving a degraded broker",
             }),
+            Self::RemoteLogChanged { remote_log, .. }
+                if remote_log.clean_to.max(remote_log.erased_to).0 > 0 =>
+            {
+                Some(RequiredLevel {
+                    feature: THALWEG_VERSION,
+                    level: REMOTE_ERASURE_LEVEL,
+                    subject: "recording the erased tombstones of a remote log",
+                })
+            }
             Self::RemoteLogChanged { .. }
             | Self::RemoteLogRemoved { .. }
             | Self::BackupChanged(_)

@@ -123,7 +123,8 @@ impl BrokerPort for LocalBroker {
         let answer = call.partitions.into_iter().zip(results).map(|(asked, result)| {
             let at = TopicPartition { topic: asked.topic, partition: asked.partition };
             let result = result.map_err(|error| self.unreadable(&error, &at));
-            let result = result.and_then(|it| it.check_end(&asked.wanted, &call.bounds).map(|()| it));
+            let result =
+                result.and_then(|it| it.check_end(&asked.wanted, &call.bounds).map(|()| it));
             FetchedPartition { topic: at.topic, partition: at.partition, result, origin: None }
         });
         Ok(answer.collect())

@@ -571,7 +571,8 @@ impl OffsetsOnly {
     /// Answers those partitions, and removes them from the call.
     pub fn take(call: &mut FetchCall) -> Self {
         let offsets = |asked| view_of(asked, &call.replicas).map(|(_, it)| without_records(&it));
-        let answers = call.partitions.iter().map(|it| (it.wanted.max_bytes == 0).then(|| offsets(it)));
+        let answers =
+            call.partitions.iter().map(|it| (it.wanted.max_bytes == 0).then(|| offsets(it)));
         let answers = Self(answers.collect());
         call.partitions.retain(|it| it.wanted.max_bytes > 0);
         answers

@@ -66,7 +66,8 @@ impl Pulse {
 /// Asks until an answer or an error comes. `None` if the broker is fenced before that.
 async fn answer_time(nodes: &Weak<Nodes>, feed: &Feed, node: NodeId) -> Option<Duration> {
     while feed.with_image(|image| image.is_live(node)) {
-        let (mut client, began) = (nodes.upgrade()?.reads(&feed.image(), node).ok()?, Instant::now());
+        let (mut client, began) =
+            (nodes.upgrade()?.reads(&feed.image(), node).ok()?, Instant::now());
         if timeout(ANSWER_TIME_MAX, client.share(proto::ShareRequest::default())).await.is_ok() {
             return Some(began.elapsed());
         }

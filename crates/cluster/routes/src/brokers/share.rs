@@ -156,7 +156,9 @@ impl RoutedBrokers {
 
         let (mut pending, until) = match late {
             Some(late) => (late.answer(&acknowledgements, &mut answer.ack_results), Instant::now()),
-            None => ((0..acknowledgements.len()).collect(), Instant::now() + Impatient::LEADER_WAIT_MAX),
+            None => {
+                ((0..acknowledgements.len()).collect(), Instant::now() + Impatient::LEADER_WAIT_MAX)
+            }
         };
         // A worker with a single leader has nothing better to do than to wait for it.
         let late = late.filter(|_| acquires.len() != 1);
@@ -298,7 +300,8 @@ impl RoutedBrokers {
             late_results.get_or_init(|| answer.ack_results);
             if let (Ok(client), false) = (client, unwanted.is_empty()) {
                 // If this fails, their locks expire.
-                let _ = ask(client, ShareCall { group, acknowledgements: unwanted, acquire: None }).await;
+                let _ = ask(client, ShareCall { group, acknowledgements: unwanted, acquire: None })
+                    .await;
             }
         });
         (failed, Some(results))

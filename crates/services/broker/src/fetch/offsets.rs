@@ -83,9 +83,8 @@ pub(crate) async fn search_epoch_end(
 ) -> Result<Option<EpochEnd>, FetchError> {
     let Some(local) = partition.epoch_end(epoch, reader_epoch)? else { return Ok(None) };
     let oldest = partition.log().inspect(|log| log.epochs().entries().first().copied());
-    let has_left = |it: &RemoteLog| {
-        it.has_records() && oldest.is_some_and(|oldest| oldest.epoch > epoch)
-    };
+    let has_left =
+        |it: &RemoteLog| it.has_records() && oldest.is_some_and(|oldest| oldest.epoch > epoch);
     let Some(remote_log) = partition.remote_log().filter(has_left) else { return Ok(Some(local)) };
     let remote = tiered_storage_of(partition)?.epoch_end(partition.id(), &remote_log, epoch).await;
     remote.map(Some).map_err(|error| FetchError::RemoteLog(error.to_string()))

@@ -30,6 +30,7 @@ mod likeness;
 mod mirror;
 mod offsets_topic;
 mod panics;
+mod positions;
 #[cfg(target_os = "linux")]
 mod power_cuts;
 mod queues;

@@ -20,6 +20,7 @@ use thalweg_testkit::documents::{Shell, script};
 use thalweg_testkit::wire::Connection;
 use thalweg_testkit::{Operator, Server, Shape, finish, wait_until};
 
+use crate::positions::Readers;
 use crate::recovery::follow;
 
 /// Records leave the disks as soon as they can be uploaded.
@@ -75,14 +76,14 @@ fn on_bucket(test: &str, bucket: &Path) -> Option<Server> {
 }
 
 /// The files below `folder` that have this text.
-fn holding(folder: &Path, text: &str) -> Vec<PathBuf> {
+pub(crate) fn holding(folder: &Path, text: &str) -> Vec<PathBuf> {
     let mut search = std::process::Command::new("grep");
     search.args(["--recursive", "--files-with-matches", "--no-messages", "--fixed-strings", text]);
     let found = finish(search.arg(folder), b"").stdout;
     String::from_utf8_lossy(&found).lines().map(PathBuf::from).collect()
 }
 
-fn call<A: Message>(kafka: SocketAddr, version: i16, request: impl Message) -> A {
+pub(crate) fn call<A: Message>(kafka: SocketAddr, version: i16, request: impl Message) -> A {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
         let mut connection = Connection::open(kafka, "tiered storage").await.expect("it listens");
@@ -144,7 +145,46 @@ fn a_deleted_topic_comes_back_with_its_remote_log() {
     server.ok(&format!("topic create orders {TIERED}"));
     produce(&server, "orders", 0..10);
     wait_dropped(server.kafka(), "orders", 10);
+    let readers = Readers::of_server(&server);
+    let cursors = readers.cursors_at_end("orders");
     server.ok("topic delete orders");
     assert!(follow(&server, "restore-topic", &[]).expect_success().contains("orders"));
     assert_eq!(consume(&server, "orders"), lines(0..10));
+    produce(&server, "orders", 10..12);
+    readers.assert_goes_on("orders", &cursors, 10..12);
+}
+
+#[test]
+fn after_a_restore_a_reader_beyond_the_backup_hears_that_its_records_were_replaced() {
+    let (test, bucket) = ("tiered storage: restored positions", tempfile::tempdir().unwrap());
+    let Some(mut source) = on_bucket(test, bucket.path()) else { return };
+    source.ok(&format!("topic create orders {TIERED}"));
+    source.ok("topic create plain");
+    produce(&source, "orders", 0..10);
+    produce(&source, "plain", 0..3);
+    let readers = Readers::of_server(&source);
+    let (within, of_plain) = (readers.cursors_at_end("orders"), readers.cursors_at_end("plain"));
+    readers.group_reads("orders", 0..10);
+    readers.group_reads("plain", 0..3);
+    let id = back_up(&source);
+    produce(&source, "orders", 10..15);
+    let beyond = readers.cursors_at_end("orders");
+    source.kill();
+
+    let Some(heir) = on_bucket(test, bucket.path()) else { return };
+    heir.ok(&format!("cluster restore --from {id} --execute"));
+    let readers = Readers::of_server(&heir);
+    readers.assert_refuses("orders", &beyond, "5 records that were read have been replaced");
+    produce(&heir, "orders", 10..20);
+    // Only the bucket knows where the new records begin.
+    wait_dropped(heir.kafka(), "orders", 20);
+    readers.assert_refuses("orders", &beyond, "5 records that were read have been replaced");
+    readers.assert_skips_to("orders", &beyond, 10..20);
+    readers.assert_goes_on("orders", &within, 10..20);
+    assert_eq!(readers.group_reads("orders", 10..20), "");
+
+    // A backup has no records of a topic that is not tiered.
+    produce(&heir, "plain", 0..5);
+    readers.assert_refuses("plain", &of_plain, "3 records that were read have been replaced");
+    readers.group_reads("plain", 0..5);
 }

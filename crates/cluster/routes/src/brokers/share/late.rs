@@ -76,7 +76,12 @@ pub(super) fn withdrawals(answer: &ShareAnswer, member_id: ShareMemberId) -> Vec
         |&AcquiredRange { first, last, .. }: &_| Ack { first, last, kind: AckType::Withdraw };
     let of_partitions = answer.acquisitions.iter().filter_map(|(at, result)| {
         let acks: Vec<_> = result.as_ref().ok()?.ranges.iter().map(withdrawal).collect();
-        (!acks.is_empty()).then_some(Acknowledgements { at: *at, member_id, acks, session_end: None })
+        (!acks.is_empty()).then_some(Acknowledgements {
+            at: *at,
+            member_id,
+            acks,
+            session_end: None,
+        })
     });
     of_partitions.collect()
 }

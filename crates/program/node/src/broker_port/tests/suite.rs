@@ -35,6 +35,7 @@ impl<B: BrokerPort> Suite<'_, B> {
         self.of_those_who_expect_the_same_offset_one_gets_it().await;
         self.a_fetch_waits_for_records_and_no_longer_than_it_may().await;
         self.a_fetch_tells_errors_in_their_place().await;
+        self.a_limit_of_zero_brings_offsets_alone_and_at_once().await;
         self.offsets_are_found_by_place_and_time().await;
         self.configs_and_identities_are_told().await;
         self.a_transaction_is_described_until_an_operator_aborts_it().await;
@@ -208,6 +209,25 @@ impl<B: BrokerPort> Suite<'_, B> {
             assert!(found[0].is_ok(), "{found:?}");
             assert_refused(found[1].as_ref().unwrap_err(), code);
         }
+    }
+
+    async fn a_limit_of_zero_brings_offsets_alone_and_at_once(&self) {
+        let end = self.end(1).await;
+        let mut asked = [0, end, end + 1].map(|offset| from(self.topic, 1, offset));
+        asked.iter_mut().for_each(|it| it.wanted.max_bytes = 0);
+        let found = self.fetch(fetch(&asked[..2], 4 * PATIENCE)).await;
+        let [first, last] = [&found[0], &found[1]].map(|it| it.as_ref().unwrap());
+        assert_eq!((first, first.size_bytes(), first.high_watermark), (last, 0, Offset(end)));
+
+        let mixed = [asked[2].clone(), asked[0].clone(), from(self.topic, 0, 0)];
+        let found = self.fetch(fetch(&mixed, Duration::ZERO)).await;
+        assert_refused(found[0].as_ref().unwrap_err(), ErrorCode::OffsetOutOfRange);
+        assert_eq!(found[1].as_ref(), Ok(first));
+        assert!(found[2].as_ref().unwrap().size_bytes() > 0);
+
+        let at = TopicPartition { topic: asked[0].topic.clone(), partition: asked[0].partition };
+        let ended = self.port.epoch_end(at, first.last_epoch).await.unwrap().unwrap();
+        assert_eq!((ended.epoch, ended.end_offset), (first.last_epoch, Offset(end)));
     }
 
     async fn offsets_are_found_by_place_and_time(&self) {

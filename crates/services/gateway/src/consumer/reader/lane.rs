@@ -145,7 +145,7 @@ impl Lane {
         {
             return Some(Doubt::Question(Question::Continues(next)));
         }
-        // A tombstone that was erased before the reader began has taken its key's records with it.
+        // A tombstone that was applied before the reader began has taken its key's records with it.
         let has_missed = erased_to != Offset::NONE && fetched.erased_to > offset.max(erased_to);
         (has_missed && offset > Offset::ZERO && self.unread_since.is_none()).then(|| {
             let resume = Position { erased_to: fetched.erased_to, ..self.position };
@@ -157,7 +157,10 @@ impl Lane {
     pub(super) fn note(&mut self, fetched: &Fetched, isolation: IsolationLevel) {
         let position = &mut self.position;
         if position.erased_to == Offset::NONE || position.offset == Offset::ZERO || self.unread_since.is_some() {
-            position.erased_to = fetched.erased_to;
+            position.erased_to = fetched.applied_to();
+        } else if !fetched.batches.is_empty() {
+            // Each replica compacts for itself, so this one may still have records that the first had removed.
+            position.erased_to = position.erased_to.min(fetched.applied_to());
         }
         // A reader that begins at the end has read no record, but it would skip those that replace the ones before it.
         if position.epoch == LeaderEpoch::NONE && position.offset >= fetched.readable_end(isolation) && position.offset > Offset::ZERO {

@@ -111,6 +111,23 @@ async fn a_record_for_a_reader_of_many_partitions_moves_few_bytes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn asking_for_offsets_moves_no_record_and_leaves_kept_ones_but_kafka_gets_a_batch() {
+    let (cluster, moved) = counted(1, &["orders"]).await;
+    fill(&cluster, 0, 1).await;
+    let whole = call(vec![from(0, 0)], 1, PATIENCE);
+    let mut none = whole.clone();
+    none.partitions[0].wanted.max_bytes = 0;
+    assert_eq!(shape(&fetch_from_all(&cluster, none.clone()).await), [(0, Ok(0))]);
+    assert!(moved() < BATCH_BYTES / 10, "{}", moved());
+
+    cluster.routed.give_back(fetch_from_all(&cluster, whole).await.remove(0), Offset(0));
+    assert_eq!(shape(&fetch_from_all(&cluster, none.clone()).await), [(0, Ok(0))]);
+    let memory = FetchMemory::new(1 << 24);
+    assert_eq!(shape(&cluster.routed.fetch_within(none, vec![None], &memory).await), [(0, Ok(1))]);
+    assert!(moved() < 2 * BATCH_BYTES, "{}", moved());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unary_fetches_move_a_backlog_once_however_little_each_takes() {
     let (cluster, moved) = counted(3, &["orders"]).await;
     join_all((0..3).map(|partition| fill(&cluster, partition, 4))).await;

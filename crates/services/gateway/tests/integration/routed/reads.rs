@@ -15,7 +15,7 @@ use thalweg_types::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::nodes::{PATIENCE, until};
+use crate::nodes::{PATIENCE, at, until};
 use crate::routed::cluster::{Cluster, numbered};
 use crate::routed::kafka::{backend, delete};
 
@@ -250,6 +250,45 @@ async fn an_offset_is_looked_for_until_there_is_a_leader() {
     cluster.announce("orders", Some(1));
     let found = timeout(PATIENCE, finding).await.unwrap().unwrap().unwrap().unwrap();
     assert_eq!(found.offset, Offset(1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nothing_is_answered_from_a_topic_of_that_name_which_the_gateway_has_not_heard_of() {
+    let options = RoutedOptions { leader_wait_max: Duration::from_secs(1), ..Default::default() };
+    let cluster = Cluster::with(1, &["orders"], options).await;
+    cluster.delete("orders").await;
+    cluster.real.create_on("orders", std::iter::once(vec![1])).await;
+    let (routed, name) = (&cluster.routed, at("orders", 0));
+    let (latest, level) = (OffsetQuery::Latest, IsolationLevel::ReadUncommitted);
+    let ask = async || {
+        let (listed, ended, mut fetched) = tokio::join!(
+            routed.list_offset(name.topic.clone(), name.partition, latest, level),
+            routed.epoch_end(name.clone(), LeaderEpoch(0)),
+            fetch(&cluster, call(vec![from(0, 0)], 0, Duration::ZERO)),
+        );
+        [listed.err(), ended.err(), fetched.remove(0).result.err()]
+    };
+    for error in ask().await {
+        assert!(error.as_ref().is_some_and(|it| it.retriable), "{error:?}");
+    }
+    cluster.catch_up();
+    until(async || ask().await.iter().all(Option::is_none)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_alone_cannot_say_that_there_is_nothing_more() {
+    let cluster = filled().await;
+    let near = |asked| FetchCall { rack: "rack-2".to_owned(), ..call(asked, 0, Duration::ZERO) };
+    let mut offsets_only = from(0, 0);
+    offsets_only.wanted.max_bytes = 0;
+    cluster.tap(1).freeze(true);
+    let (at_end, offsets) = tokio::join!(
+        fetch(&cluster, near(vec![from(0, 2)])),
+        fetch(&cluster, near(vec![offsets_only]))
+    );
+    for fetched in [at_end, offsets] {
+        assert!(fetched[0].result.as_ref().is_err_and(|it| it.retriable), "{fetched:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

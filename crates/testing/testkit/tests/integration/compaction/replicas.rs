@@ -8,6 +8,7 @@ use thalweg_testkit::{Cluster, Folder, Operator as _, Shape, wait_repeatable, wa
 use thalweg_types::CompressionType;
 
 use super::calls::{Leader, TOPIC, assert_same, live, record};
+use crate::positions::Readers;
 
 #[test]
 fn deleted_keys_stay_deleted_when_a_follower_that_missed_their_tombstones_leads() {
@@ -33,6 +34,8 @@ fn deleted_keys_stay_deleted_when_a_follower_that_missed_their_tombstones_leads(
     };
     let mut written = write(0..100, Some("old"));
     folder(&cluster, absent).wait_clean_to(100);
+    let readers = Readers::of_cluster(&cluster);
+    let cursors = readers.cursors_at_end(TOPIC);
 
     assert!(cluster.terminate(Party::Broker(absent)).success());
     written.extend(write(90..100, Some("new")));
@@ -54,4 +57,6 @@ fn deleted_keys_stay_deleted_when_a_follower_that_missed_their_tombstones_leads(
     assert_eq!(leader.fetch(90, 1).0[0].0, 100, "the record behind a batch that lost its end");
     assert_same(&leader.read_all(), &expected, "the new leader's log");
     assert_eq!(cluster.json(&format!("consume {TOPIC}")).len(), expected.len());
+    // This replica has never seen a tombstone erased.
+    readers.assert_refuses(TOPIC, &cursors, "tombstone");
 }

@@ -12,6 +12,7 @@ use thalweg_testkit::{
 use super::{
     Target, assert_refused, assert_same, assert_says, lines, produce, status, wait_copied,
 };
+use crate::positions::Readers;
 
 const PROMOTE: &str = "mirror promote mirror.toml orders --producers-stopped";
 
@@ -108,6 +109,28 @@ fn an_interrupted_promotion_promotes_nothing_and_can_be_repeated() {
     assert_refused(&here, recopy, &["is promoted", "mirror demote"]);
     assert_eq!(state(), "promoted");
     assert_eq!(here.ok("consume orders"), lines(0..7));
+}
+
+#[test]
+fn a_cursor_of_the_source_goes_on_unless_its_records_may_not_have_been_copied() {
+    let Some((source, here)) = Target::with_source("mirror: cursors") else { return };
+    let topics = ["orders", "forced"];
+    topics.iter().for_each(|topic| produce(&source, topic, 0..3));
+    let (there, readers) = (Readers::of_server(&source), Readers::of_server(&here.server));
+    let copied = there.cursors_at_end("orders");
+    produce(&source, "orders", 3..5);
+    let copier = here.copier();
+    wait_copied(&here, "forced", 3);
+    here.ok(PROMOTE);
+    drop(copier);
+    produce(&here, "orders", 5..7);
+    readers.assert_goes_on("orders", &copied, 3..7);
+
+    produce(&source, "forced", 3..5);
+    let beyond = there.cursors_at_end("forced");
+    here.ok("mirror promote mirror.toml forced --force --accept-data-loss");
+    produce(&here, "forced", 100..110);
+    readers.assert_refuses("forced", &beyond, "replaced");
 }
 
 #[test]

@@ -3,9 +3,11 @@
 use std::time::{Duration, Instant};
 
 use thalweg_proto::consumer::v1::Drain;
+use thalweg_proto::queue::v1::queue_client::QueueClient;
 use thalweg_proto::queue::v1::receive_request::Message;
 use thalweg_proto::queue::v1::{self as proto, Verdict};
-use thalweg_testkit::Server;
+use thalweg_testkit::network::Party;
+use thalweg_testkit::{Cluster, Operator as _, Server, Shape, assert_in_time, finish};
 use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -86,6 +88,64 @@ fn jobs_that_wait_behind_others_stay_locked_until_the_stream_is_drained() {
     }
     assert_eq!((held.len(), worker.deliveries()), (4, Vec::new()));
     assert_eq!(shown(&queue.take(10)), [(4, 1)]);
+}
+
+#[test]
+fn workers_get_the_jobs_of_healthy_partitions_while_a_leader_is_frozen() {
+    let shape = Shape::new(1, 2, 1).coordinators(1).with("broker.offsets_topic_partitions", "1");
+    let shape = shape.with("broker.offsets_topic_replication_factor", "1");
+    let Some(cluster) = Cluster::start("queues::frozen", &shape) else { return };
+    cluster.ok("topic create jobs --partitions 2 --replication-factor 1");
+    ["streamed", "taken"]
+        .iter()
+        .for_each(|it| drop(cluster.ok(&format!("queue create {it} --topic jobs"))));
+    let produce = |partition: usize| {
+        let mut command = cluster.command_of(&format!("produce jobs --partition {partition}"));
+        finish(&mut command, b"job\n").expect_success();
+    };
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let channel = runtime.block_on(async { thalweg_rpc::channel(&cluster.grpc(1).to_string()) });
+    let (client, topics) =
+        (QueueClient::new(channel.expect("an address")), vec!["jobs".to_owned()]);
+    let (requests, sent) = mpsc::unbounded_channel();
+    let send = |it| requests.send(proto::ReceiveRequest { message: Some(it) }).expect("it is open");
+    let (group_id, max_wait_ms) = ("streamed".into(), 60_000);
+    send(Message::Start(with!(proto::ReceiveStart { group_id, topics: topics.clone() })));
+    let responses = runtime.block_on(client.clone().receive(UnboundedReceiverStream::new(sent)));
+    let mut responses = responses.expect("a stream").into_inner();
+    // Both workers get one job of this partition. The stream's is accepted only when the next is due.
+    let mut work = |partition, held: Option<String>| {
+        let verdict = Verdict::Accept.into();
+        let settlements =
+            Vec::from_iter(held.map(|token| with!(proto::Settlement { token, verdict })));
+        send(Message::Settle(proto::Settlements { settlements }));
+        produce(partition);
+        let request = with!(proto::TakeRequest {
+            group_id: "taken".into(),
+            topics: topics.clone(),
+            max_wait_ms
+        });
+        let taken = runtime.block_on(client.clone().take(request)).expect("an answer").into_inner();
+        let mut next = || runtime.block_on(responses.message()).expect("no error").expect("more");
+        let delivery = std::iter::repeat_with(&mut next)
+            .find_map(|mut it| it.deliveries.pop())
+            .expect("a job");
+        assert_eq!([taken.deliveries[0].partition, delivery.partition], [partition as i32; 2]);
+        Some(delivery.token)
+    };
+    let held = work(0, None);
+    let leader =
+        |topic, partition| cluster.replicas_of(topic, partition).expect("it has a leader").0;
+    let healthy = usize::from(leader("jobs", 1) == leader("__consumer_offsets", 0));
+    let frozen = Party::Broker(leader("jobs", 1 - healthy));
+    let held = work(1 - healthy, held);
+
+    cluster.pause(frozen);
+    let began = Instant::now();
+    (0..4).fold(held, |held, _| work(healthy, held));
+    cluster.resume(frozen);
+    // Workers that waited for that leader would go on when its session of 20 s ends.
+    assert_in_time!(began.elapsed() < Duration::from_secs(15), "{:?}", began.elapsed());
 }
 
 #[test]

@@ -79,10 +79,14 @@ fn a_compacted_topic_gets_a_remote_log_and_a_new_leader_goes_on() {
         return;
     };
     cluster.ok("config set cluster log.cleaner.backoff.ms=100");
+    let (readers, mut stale) = (Readers::of_cluster(&cluster), Default::default());
     for topic in ["tiered", "twin"] {
         cluster
             .ok(&format!("topic create {topic} -r 2 --config min.insync.replicas=1 {COMPACTED}"));
         write_round(&cluster, topic, 0);
+        if topic == "tiered" {
+            stale = readers.cursors_at_end(topic);
+        }
         compact(&cluster, topic);
         write_round(&cluster, topic, 1);
     }
@@ -91,6 +95,7 @@ fn a_compacted_topic_gets_a_remote_log_and_a_new_leader_goes_on() {
     let (leader, followers) = cluster.replicas_of("tiered", 0).unwrap();
     assert!(cluster.terminate(Party::Broker(leader)).success());
     cluster.restart(Party::Broker(leader));
+    readers.assert_refuses("tiered", &stale, "tombstone");
     for topic in ["tiered", "twin"] {
         cluster.wait_in_sync(topic, 0, 2);
         write_round(&cluster, topic, 2);

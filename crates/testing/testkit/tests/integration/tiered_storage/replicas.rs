@@ -88,7 +88,10 @@ fn a_remote_log_forgets_its_producers_after_the_configured_time() {
 fn an_unclean_election_loses_only_what_was_not_uploaded_and_a_wrong_bucket_drops_nothing() {
     let (bucket, wrong) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let shape = shape(2, bucket.path()).with("broker.log.retention_check_interval_ms", "200");
+    let shape = shape.coordinators(1).with("broker.offsets_topic_partitions", "1");
+    let shape = shape.with("broker.offsets_topic_replication_factor", "1");
     let Some(mut cluster) = Cluster::start("tiered storage: unclean", &shape) else { return };
+    cluster.ok("topic create plain -r 2 --config min.insync.replicas=1");
     cluster.ok(&format!("topic create orders -r 2 --config min.insync.replicas=1 {TIERED}"));
     let (leader, followers) = cluster.replicas_of("orders", 0).unwrap();
     let (follower, at_leader) = (Party::Broker(followers[0]), cluster.kafka(leader));
@@ -97,6 +100,8 @@ fn an_unclean_election_loses_only_what_was_not_uploaded_and_a_wrong_bucket_drops
     cluster.set(follower, "bucket.url", &wrong.path().display().to_string());
     cluster.restart(follower);
     cluster.wait_in_sync("orders", 0, 2);
+    cluster.wait_in_sync("plain", 0, 2);
+    produce(&cluster, "plain", 0..10);
     produce(&cluster, "orders", 0..10);
     wait_dropped(at_leader, "orders", 10);
     wait_until("the follower misses the manifest", || {
@@ -109,7 +114,14 @@ fn an_unclean_election_loses_only_what_was_not_uploaded_and_a_wrong_bucket_drops
     produce(&cluster, "orders", 10..20);
     wait_dropped(at_leader, "orders", 20);
     cluster.ok("config set topic orders local.retention.bytes=-2");
+    let readers = Readers::of_cluster(&cluster);
+    let within = readers.cursors_at_end("orders");
     produce(&cluster, "orders", 20..25);
+    produce(&cluster, "plain", 10..15);
+    let beyond = [("orders", 25), ("plain", 15)].map(|(topic, end)| {
+        readers.group_reads(topic, 0..end);
+        readers.cursors_at_end(topic)
+    });
     cluster.kill(Party::Broker(leader));
     cluster.set(follower, "bucket.url", &bucket.path().display().to_string());
     cluster.restart(follower);
@@ -117,11 +129,23 @@ fn an_unclean_election_loses_only_what_was_not_uploaded_and_a_wrong_bucket_drops
     let elected = cluster.ok("cluster elect --unclean --accept-data-loss orders:0");
     assert!(elected.contains("records from 20 on are lost"), "{elected}");
 
+    cluster.ok("cluster elect --unclean --accept-data-loss plain:0");
+    produce(&cluster, "plain", 100..110);
     produce(&cluster, "orders", 100..103);
     let expected = lines(0..20) + &lines(100..103);
     assert_eq!(consume(&cluster, "orders"), expected);
     cluster.restart(Party::Broker(leader));
     cluster.wait_in_sync("orders", 0, 2);
+
+    // The readers are beyond the end of one log, and in the middle of the other.
+    readers.assert_goes_on("orders", &within, 20..23);
+    for ((topic, new), cursors) in [("orders", 20..23), ("plain", 10..20)].into_iter().zip(beyond) {
+        let cause = "5 records that were read have been replaced";
+        readers.assert_refuses(topic, &cursors, cause);
+        readers.assert_skips_to(topic, &cursors, new.clone());
+        let warning = readers.group_reads(topic, new);
+        assert!(warning.contains(cause), "{topic}: {warning}");
+    }
     cluster.terminate(follower);
     assert_eq!(consume(&cluster, "orders"), expected);
 }
