@@ -71,6 +71,8 @@ pub struct RoutedOptions {
     pub append_bytes_max: usize,
     /// Limit on the records that calls of [`BrokerPort::fetch`] have gathered and not returned yet.
     pub gathered_bytes_max: Option<usize>,
+    /// Limit on the records that are kept for the next fetch.
+    pub kept_bytes_max: usize,
     /// How long to wait for a former leader's responses to the batches in flight. After that their outcome is unknown, or they are resent
     /// to the new leader if they are idempotent.
     pub drain_time_max: Duration,
@@ -85,6 +87,7 @@ impl Default for RoutedOptions {
             rack: None,
             append_bytes_max: 256 * 1024 * 1024,
             gathered_bytes_max: None,
+            kept_bytes_max: 64 << 20,
             drain_time_max: Duration::from_secs(1),
             leader_wait_max: Duration::from_secs(10),
         }
@@ -105,12 +108,12 @@ pub struct RoutedBrokers {
 impl RoutedBrokers {
     /// Routes by the metadata of `feed`. Must be called within a tokio runtime.
     pub fn new(feed: Feed, options: RoutedOptions) -> Self {
-        Self::with_nodes(feed, Nodes::new(options.dialer.clone(), None), &options)
+        Self::with_nodes(feed, Nodes::new(&options, None), &options)
     }
 
     /// For a cluster whose only broker is behind `channel`, whatever address it has registered.
     pub fn local(feed: Feed, channel: Channel, options: RoutedOptions) -> Self {
-        Self::with_nodes(feed, Nodes::new(options.dialer.clone(), Some(channel)), &options)
+        Self::with_nodes(feed, Nodes::new(&options, Some(channel)), &options)
     }
 
     fn with_nodes(feed: Feed, nodes: Nodes, options: &RoutedOptions) -> Self {

@@ -122,7 +122,7 @@ impl Layers {
         }
         fill_defaults(service, &mut values, &raw, &flags, &mut problems);
         if let Some(memory_bytes) = memory_bytes {
-            fit_defaults(&mut values, memory_bytes);
+            fit_defaults(&mut values, service, memory_bytes);
         }
         if problems.is_empty() {
             check_relations(&values, &mut problems);
@@ -132,6 +132,7 @@ impl Layers {
         }
         match typed(&values) {
             Ok(settings) => {
+                let settings = Settings { memory_bytes, ..settings };
                 let loaded = Loaded { settings, service, values };
                 problems.extend(loaded.not_a_voter());
                 problems.extend(loaded.settings.missing_tls_files(service));
@@ -348,7 +349,11 @@ fn fill_defaults(
 
 /// Lowers the defaults that follow the memory, but not below what other keys need: settings that are valid with much memory are valid with
 /// little.
-fn fit_defaults(values: &mut BTreeMap<&'static str, (Checked, Source)>, memory_bytes: u64) {
+fn fit_defaults(
+    values: &mut BTreeMap<&'static str, (Checked, Source)>,
+    service: Service,
+    memory_bytes: u64,
+) {
     // In the catalogue's order, a smaller key of these is lowered before the larger one that it bounds.
     for key in KEYS {
         let (Default::Memory { divisor, .. }, Kind::Integer { min, .. }) = (key.default, key.kind)
@@ -360,7 +365,8 @@ fn fit_defaults(values: &mut BTreeMap<&'static str, (Checked, Source)>, memory_b
             Some((Checked::Integer(small), _)) => Some(small.saturating_mul(relation.factor)),
             _ => None,
         });
-        let share = i64::try_from(memory_bytes / u64::from(divisor)).unwrap_or(i64::MAX);
+        let parts = if key.path.starts_with("gateway.") { service.gateway_parts() } else { 1 };
+        let share = i64::try_from(memory_bytes / parts / u64::from(divisor)).unwrap_or(i64::MAX);
         let fitted = needs.fold(share.max(min), i64::max);
         if let Some((Checked::Integer(bytes), Source::Default)) = values.get_mut(key.path) {
             *bytes = fitted.min(*bytes);

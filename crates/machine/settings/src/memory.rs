@@ -2,6 +2,15 @@
 
 use std::path::Path;
 
+use crate::Service;
+
+impl Service {
+    /// A gateway's shares are of this part of the memory. In a standalone node, the broker needs the other half.
+    pub fn gateway_parts(self) -> u64 {
+        if self == Self::Standalone { 2 } else { 1 }
+    }
+}
+
 /// In bytes; `None` where the system does not say.
 pub fn memory_limit() -> Option<u64> {
     limit_under(Path::new("/"))

@@ -22,6 +22,9 @@ use crate::security::Security;
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Settings {
+    /// The memory that the process may use, if that is known. It is no key.
+    #[serde(skip)]
+    pub memory_bytes: Option<u64>,
     pub standalone: Standalone,
     pub cluster: Cluster,
     pub bucket: Bucket,

@@ -32,7 +32,6 @@ mod limits;
 mod link;
 mod memory;
 pub mod nodes;
-mod per_user;
 mod proxied;
 mod rate;
 mod routes;
@@ -54,6 +53,7 @@ pub use error::{Error, LeaderHint, RECORD_MESSAGES_MAX, RecordError};
 pub use leader::{InvalidEndpoints, LeaderChannel, LeaderOptions};
 pub use limits::{
     HEADER_LIST_BYTES_MAX, MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, STREAMS_PER_CONNECTION_MAX,
+    request_memory_bytes,
 };
 pub use memory::{MemoryConnector, MemoryIncoming, memory_listener};
 pub use routes::{GrpcService, Routes};

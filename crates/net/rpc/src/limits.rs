@@ -57,3 +57,14 @@ pub const REQUEST_BYTES_MAX: usize = BATCH_BYTES_MAX + 1024 * 1024;
 
 /// Largest message a client of ours decodes: an answer at its limit (32 MiB) whose last batch or record went over it.
 pub const MESSAGE_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
+
+/// Beside a server's `request_bytes_max`, these parts of it are for [`Requests`](crate::Requests), for decompressing those, and for bytes
+/// that no service has read yet.
+pub(crate) const STREAM_PARTS: usize = 2;
+pub(crate) const INFLATED_PARTS: usize = 8;
+pub(crate) const UNREAD_PARTS: usize = 4;
+
+/// All budgets for requests together, of a server with this `request_bytes_max`.
+pub fn request_memory_bytes(bytes_max: usize) -> usize {
+    [1, STREAM_PARTS, INFLATED_PARTS, UNREAD_PARTS].iter().map(|parts| bytes_max / parts).sum()
+}

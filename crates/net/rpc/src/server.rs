@@ -23,6 +23,7 @@ use tokio::task::JoinHandle;
 use tonic::transport::server::{Connected, TcpIncoming};
 
 use crate::accept::{Connection, Gate};
+use crate::limits::UNREAD_PARTS;
 use crate::memory::{MemoryConnector, memory_listener};
 use crate::nodes::NodeTls;
 use crate::proxied;
@@ -31,6 +32,7 @@ use crate::simulation::Io;
 use crate::stack::admission::StreamLimit;
 use crate::stack::observe::{CallObserver, NoObserver};
 use crate::stack::{self, StackOptions};
+use crate::unsent::Budget;
 
 /// What a server allows.
 #[derive(Debug, Clone)]
@@ -52,7 +54,7 @@ pub struct ServerOptions {
     /// `None`: streams count as calls.
     pub streams: Option<StreamLimit>,
     /// Memory for request messages of more than a few kilobytes, of all calls together. One message may have half of what is left.
-    /// [`Requests`](crate::Requests) have half as much again, and bytes that no service has read yet a quarter.
+    /// Streams and unread bytes have [more](crate::request_memory_bytes).
     pub request_bytes_max: usize,
     /// Longest time until an answer must have begun.
     pub call_time_max: Duration,
@@ -176,7 +178,7 @@ impl Server {
             request_bytes_max: self.options.request_bytes_max,
         };
         let frames = routes.frames.take();
-        let unread = windows::Unread::new(self.options.request_bytes_max / 4);
+        let unread = Budget::new(self.options.request_bytes_max / UNREAD_PARTS);
         let service = stack::around(routes, &stack_options, self.observer);
         let kept = GrpcService::new(service.clone());
         let (stop, mut stopped) = watch::channel(false);

@@ -12,10 +12,13 @@
 //!
 //! A user's own bytes count twice, and so the other half of the budget is always left for other users. A call that may not make its
 //! message waits in line. Meanwhile, calls that hold memory and have sent nothing for five seconds are ended ([`Stall`]).
+//!
+//! The same [`Budget`] type counts requests, unread bytes, records that were read ahead, and what calls hold for their partitions.
 
 mod budget;
 mod line;
 mod outlet;
+mod per_user;
 mod stall;
 
 pub use budget::{Budget, Figures, Share};

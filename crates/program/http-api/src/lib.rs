@@ -65,6 +65,8 @@ pub struct Options {
     pub origins: Vec<String>,
     /// Requests at a time, and event streams at a time.
     pub requests_max: usize,
+    /// The bodies of all requests together. Each is in memory about four times on its way to the brokers.
+    pub body_bytes_max: usize,
     /// The faults that `/dev/faults` orders. Only `thalweg dev` has them.
     pub faults: Option<Faults>,
 }
@@ -80,7 +82,7 @@ struct Shared {
 
 impl HttpApi {
     pub fn new(options: Options) -> Self {
-        let limits = Limits::new(options.requests_max);
+        let limits = Limits::new(options.requests_max, options.body_bytes_max);
         Self(Arc::new(Shared { options, limits, parts: OnceLock::new() }))
     }
 

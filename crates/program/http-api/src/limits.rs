@@ -20,9 +20,6 @@ use tokio::time::timeout;
 use crate::problem::Problem;
 use crate::sending;
 
-/// The budget for the bodies of all requests together. Each body is in memory about four times on its way to the brokers.
-const BODY_BYTES_TOTAL: usize = 64 << 20;
-
 /// This much of a body is not counted, so that large ones cannot keep small ones out.
 const UNCOUNTED_BYTES: usize = 16 << 10;
 
@@ -46,6 +43,8 @@ pub(crate) struct Limits {
     streams: Arc<Semaphore>,
     places_max: usize,
     body_bytes: Arc<Semaphore>,
+    /// A part of the budget is left for the same body while it is still packed.
+    largest_body_bytes: usize,
     conversions: Arc<Semaphore>,
 }
 
@@ -72,13 +71,14 @@ pub(crate) struct Holding<T> {
 }
 
 impl Limits {
-    pub(crate) fn new(places_max: usize) -> Self {
+    pub(crate) fn new(places_max: usize, body_bytes_max: usize) -> Self {
         let semaphore = |count| Arc::new(Semaphore::new(count));
         Self {
             requests: semaphore(places_max),
             streams: semaphore(places_max),
             places_max,
-            body_bytes: semaphore(BODY_BYTES_TOTAL),
+            body_bytes: semaphore(body_bytes_max),
+            largest_body_bytes: body_bytes_max / 5 * 4,
             conversions: semaphore(CONVERSIONS_MAX),
         }
     }
@@ -115,7 +115,8 @@ impl Limits {
     }
 
     fn buffer(&self, bytes_max: usize, when: &'static str) -> Buffer {
-        let budget = Arc::clone(&self.body_bytes);
+        let (budget, bytes_max) =
+            (Arc::clone(&self.body_bytes), bytes_max.min(self.largest_body_bytes));
         Buffer { bytes: Vec::new(), bytes_max, when, budget, held: None }
     }
 

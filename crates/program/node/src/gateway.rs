@@ -37,6 +37,7 @@ use super::audit;
 use super::broker::endpoints;
 use super::console;
 use super::error::StartError;
+use super::gateway_memory::Shares;
 use super::http_api;
 use super::kafka;
 use super::machine::{DEV_DRAIN_TIME_MAX, Machine};
@@ -95,10 +96,13 @@ impl Composition for Gateway {
         // This cannot fail, because the feed runs as long as it is held here.
         let _ = feed.wait_for(LogIndex(1)).await;
 
+        let shares = Shares::of(settings, SERVICE);
         let routed = RoutedOptions {
             dialer: controllers.dialer(),
             rack: rack(settings),
-            gathered_bytes_max: Some(settings.gateway.grpc.unsent_bytes_max / 2),
+            append_bytes_max: shares.appends,
+            gathered_bytes_max: Some(shares.gathered),
+            kept_bytes_max: shares.kept,
             ..RoutedOptions::default()
         };
         let brokers = Arc::new(RoutedBrokers::new(feed.clone(), routed));
@@ -124,7 +128,7 @@ impl Composition for Gateway {
             random: Arc::clone(&machine.random),
         };
         let configs = StaticConfigs::new(loaded.broker_configs())?;
-        let backend = KafkaBackend::new(parts, kafka_options(settings, configs));
+        let backend = KafkaBackend::new(parts, kafka_options(settings, &shares, configs));
         kafka::count_share_sessions(&machine, backend.share_session_count());
         let share_sessions = backend.share_sessions();
         let grpc = listen(settings, grpc)?;
@@ -211,7 +215,11 @@ fn session_options(
     }
 }
 
-fn kafka_options(settings: &Settings, static_configs: StaticConfigs) -> KafkaOptions {
+fn kafka_options(
+    settings: &Settings,
+    shares: &Shares,
+    static_configs: StaticConfigs,
+) -> KafkaOptions {
     let gateway = &settings.gateway;
     KafkaOptions {
         auto_create_topics: gateway.auto_create_topics,
@@ -220,6 +228,7 @@ fn kafka_options(settings: &Settings, static_configs: StaticConfigs) -> KafkaOpt
         // The rest of the budget is for other responses.
         fetch_memory_bytes_max: gateway.kafka.unsent_bytes_max / 4 * 3,
         fetch_sessions_max: gateway.fetch_sessions_max,
+        fetch_sessions_bytes_max: shares.fetch_sessions,
     }
 }
 
@@ -265,7 +274,8 @@ pub(super) async fn serve(
     machine: &Machine,
 ) -> Result<GatewayHandle, StartError> {
     let Cluster { controller, feed, broker, coordinators, session } = cluster;
-    let grpc = &settings.gateway.grpc;
+    let (grpc, shares) = (&settings.gateway.grpc, Shares::of(settings, machine.service));
+    shares.log();
     let mut server = ServerOptions {
         name: Endpoint::PUBLIC.to_owned(),
         tls: machine
@@ -301,6 +311,8 @@ pub(super) async fn serve(
     let options = GatewayOptions {
         server,
         unsent_bytes_max: grpc.unsent_bytes_max,
+        fetched_bytes_max: Some(shares.fetched),
+        calls_bytes_max: shares.calls,
         lag_interval: Duration::from_millis(settings.gateway.group_lag_interval_ms),
         request_id_window_ms: settings.gateway.request_id_window_ms,
         faults: machine.faults.clone(),

@@ -6,6 +6,7 @@ use thalweg_metadata_feed::Feed;
 use thalweg_settings::{Service, Settings};
 
 use super::console;
+use super::gateway_memory::Shares;
 use super::machine::Machine;
 use super::operations::Operations;
 
@@ -24,6 +25,7 @@ pub(super) fn new(settings: &Settings, machine: &Machine) -> Option<HttpApi> {
         origins: gateway.http.origins.clone(),
         faults: machine.faults.clone(),
         requests_max: gateway.http.requests_max,
+        body_bytes_max: Shares::of(settings, machine.service).http_bodies,
     };
     let has_gateway = matches!(machine.service, Service::Gateway | Service::Standalone);
     let has_routes = gateway.http.enabled || gateway.registry || machine.faults.is_some();

@@ -6,6 +6,7 @@
 //! | `standalone`, `controller`, `broker`, `coordinator`, `gateway`, `edge` | which parts run in it, in which order they start and stop |
 //! | `data_dir` | who owns a data directory; `data_dir::slot` for brokers that share a volume |
 //! | `stand_in` | further brokers in one container, after a start with too few |
+//! | `gateway_memory` | every share of a gateway's memory, and their sum |
 //! | `tls` | loading and reloading certificates |
 //! | the others | the parts: a machine, listeners, logins |
 
@@ -24,6 +25,7 @@ mod data_dir;
 mod edge;
 mod error;
 mod gateway;
+mod gateway_memory;
 mod http_api;
 mod kafka;
 mod kafka_metrics;

@@ -24,7 +24,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 
 use thalweg_controller_client::{ControllerClient, Standing};
 use thalweg_env::{Clock, Random};
-use thalweg_kafka::fetch::{BYTES_MAX, FetchMemory, Sessions};
+use thalweg_kafka::fetch::{FetchMemory, Sessions};
 use thalweg_kafka::{
     ApiKey, ApiTable, Backend, Features, Reply, Request, RequestContext, served_by,
 };
@@ -48,6 +48,7 @@ pub struct KafkaOptions {
     pub fetch_memory_bytes_max: usize,
     /// Fetch sessions kept at a time.
     pub fetch_sessions_max: usize,
+    pub fetch_sessions_bytes_max: usize,
 }
 
 /// Where Kafka clients reach this gateway, as it has registered.
@@ -88,8 +89,11 @@ pub struct KafkaBackend {
 
 impl KafkaBackend {
     pub fn new(parts: KafkaParts, options: KafkaOptions) -> Self {
-        let sessions =
-            Sessions::new(options.fetch_sessions_max, BYTES_MAX, Arc::clone(&parts.random));
+        let sessions = Sessions::new(
+            options.fetch_sessions_max,
+            options.fetch_sessions_bytes_max,
+            Arc::clone(&parts.random),
+        );
         let memory = FetchMemory::new(options.fetch_memory_bytes_max);
         let apis = ApiTable::of(ApiKey::ALL);
         let last_node_id = AtomicI32::new(NodeId::NONE.0);

@@ -56,8 +56,12 @@ pub struct GatewayOptions {
     pub server: ServerOptions,
     /// How long a stream of records waits for a partition's next leader before it reports the error and follows the partition no longer.
     pub leader_wait_max: Duration,
-    /// Memory for responses that clients have not read yet. Records that were read ahead have half as much again.
+    /// Memory for responses that clients have not read yet.
     pub unsent_bytes_max: usize,
+    /// Memory for records that were read ahead, and as much for those on their way to a queue's workers. `None`: half of the above.
+    pub fetched_bytes_max: Option<usize>,
+    /// Memory for calls and their partitions.
+    pub calls_bytes_max: usize,
     /// How often the lag of groups is looked up for the metrics; zero: never.
     pub lag_interval: Duration,
     /// How long the brokers remember a request id.
@@ -72,6 +76,8 @@ impl Default for GatewayOptions {
             server: ServerOptions { name: Endpoint::PUBLIC.to_owned(), ..ServerOptions::default() },
             leader_wait_max: Duration::from_secs(60),
             unsent_bytes_max: 256 << 20,
+            fetched_bytes_max: None,
+            calls_bytes_max: 1 << 30,
             lag_interval: Duration::from_secs(30),
             request_id_window_ms: REQUEST_ID_WINDOW_MS,
             faults: None,
@@ -131,7 +137,7 @@ impl Gateway {
         let (stopping, stopped) = watch::channel(false);
         let metrics = Arc::clone(&parts.metrics);
         let controller = ControllerClient::new(parts.controller.clone());
-        let budgets = Budgets::new(options.unsent_bytes_max);
+        let budgets = Budgets::new(&options);
         metrics.memory.show(&budgets);
         let shared = Arc::new(Shared {
             request_id_window_ms: options.request_id_window_ms,

@@ -15,6 +15,7 @@ use thalweg_types::NodeId;
 use tokio::runtime::{self, Handle, RuntimeFlavor};
 use tonic::transport::Channel;
 
+use super::RoutedOptions;
 use super::fetch::{Kept, Link, Session, Way};
 use super::pulse::Pulse;
 use crate::errors;
@@ -50,10 +51,10 @@ struct Known {
 
 impl Nodes {
     /// Must be called within a tokio runtime.
-    pub(super) fn new(dialer: Dialer, local: Option<Channel>) -> Self {
+    pub(super) fn new(options: &RoutedOptions, local: Option<Channel>) -> Self {
         let runtime = Handle::current();
-        let kept = Arc::new(Kept::new(runtime.clone()));
-        Self { runtime, kept, dialer, local, known: Mutex::default() }
+        let kept = Arc::new(Kept::new(runtime.clone(), options.kept_bytes_max));
+        Self { runtime, kept, dialer: options.dialer.clone(), local, known: Mutex::default() }
     }
 
     /// To append at a broker, and the address behind it.

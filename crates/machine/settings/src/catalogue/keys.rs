@@ -1084,7 +1084,7 @@ pub const KEYS: &[Key] = &[
         GIB,
         "Maximum size of a request.",
     )
-    .within_memory(10)
+    .within_memory(30)
     .in_cluster_only(),
     Key::integer(
         "gateway.kafka.in_flight_max",
@@ -1101,7 +1101,7 @@ pub const KEYS: &[Key] = &[
         4 * GIB - 1,
         "Like `broker.kafka.request_bytes_max`. A request counts until the brokers respond.",
     )
-    .within_memory(8)
+    .within_memory(30)
     .in_cluster_only(),
     Key::integer(
         "gateway.kafka.unsent_bytes_max",
@@ -1111,7 +1111,7 @@ pub const KEYS: &[Key] = &[
         "Memory for responses that clients have not read yet. Fetch responses shrink as it fills. \
          At the limit, only requests with small responses, such as Produce, are started.",
     )
-    .within_memory(8)
+    .within_memory(16)
     .in_cluster_only(),
     Key::integer(
         "gateway.kafka.connections_max",
@@ -1179,13 +1179,14 @@ pub const KEYS: &[Key] = &[
     Key::integer(
         "gateway.grpc.request_bytes_max",
         256 * MIB,
-        72 * MIB,
+        4 * MIB,
         4 * GIB - 1,
         "Memory for the request messages of all gRPC calls. A call is rejected with \
          RESOURCE_EXHAUSTED if its message needs more than half of the remaining memory. The \
-         requests of ProduceStream have half as much again, and wait for it.",
+         requests of ProduceStream have half as much again, and wait for it. No request may be \
+         larger than half of this.",
     )
-    .within_memory(8),
+    .within_memory(15),
     Key::integer(
         "gateway.grpc.unsent_bytes_max",
         256 * MIB,
@@ -1193,7 +1194,7 @@ pub const KEYS: &[Key] = &[
         4 * GIB - 1,
         "Memory for gRPC and HTTP responses that clients have not read yet. One user may have \
          half. As it fills, responses shrink to what their client can take at once. Records that \
-         are being fetched or were read ahead may take as much again.",
+         are being fetched or were read ahead may take up to as much again.",
     )
     .within_memory(8),
     Key::new(

@@ -17,7 +17,7 @@ use tonic::body::Body;
 use super::pings::Pings;
 use super::request::RequestBody;
 use super::response::respond;
-use super::windows::{Unread, Windows};
+use super::windows::Windows;
 use crate::accept::{Arrival, Connection};
 use crate::limits::{
     ENDED_STREAM_REMEMBERED, FIRST_WINDOW_BYTES, FRAME_BYTES_MAX, HEADER_LIST_READ_BYTES_MAX,
@@ -28,7 +28,7 @@ use crate::link::Link;
 use crate::simulation::Io;
 use crate::socket::Socket;
 use crate::stack::CallService;
-use crate::unsent::{Chunk, Outlet};
+use crate::unsent::{Budget, Chunk, Outlet};
 
 /// The bytes of one response that may wait for the socket. It is also the most room that a stream can be seen to have.
 const QUEUED_BYTES_MAX: usize = 1 << 20;
@@ -47,7 +47,7 @@ struct Serving<IO, S> {
 pub(super) async fn serve<IO: Io>(
     incoming: impl Stream<Item = io::Result<Connection<IO>>>,
     stack: impl CallService,
-    unread: Arc<Unread>,
+    unread: Budget,
     gathers: bool,
     stopped: impl Future<Output = ()>,
 ) {
@@ -55,7 +55,7 @@ pub(super) async fn serve<IO: Io>(
     let (going_away, _) = watch::channel(());
     let accepting = incoming.take_until(stopped).for_each(|connection| {
         if let Ok(connection) = connection {
-            let (stack, unread) = (stack.clone(), Arc::clone(&unread));
+            let (stack, unread) = (stack.clone(), unread.clone());
             let serving = serve_one(connection, stack, unread, gathers, going_away.subscribe());
             tokio::spawn(serving.map(|ended| {
                 ended.unwrap_or_else(|error| tracing::debug!(%error, "gRPC connection failed"));
@@ -72,7 +72,7 @@ pub(super) async fn serve<IO: Io>(
 async fn serve_one(
     connection: Connection<impl Io>,
     stack: impl CallService,
-    unread: Arc<Unread>,
+    unread: Budget,
     gathers: bool,
     mut going_away: watch::Receiver<()>,
 ) -> io::Result<()> {
@@ -82,7 +82,7 @@ async fn serve_one(
     let mut connection = connection.map_err(io::Error::other)?;
     let pings = connection.ping_pong().expect("they are taken only here");
     let (pings, windows) =
-        (Pings::new(pings, Arc::clone(&link)), Windows::new(Arc::clone(&link), unread));
+        (Pings::new(pings, Arc::clone(&link)), Windows::new(Arc::clone(&link), &unread));
     let mut serving = Serving { connection, arrival, stack, link, windows, pings };
     let mut stopped = pin!(going_away.changed().fuse());
     poll_fn(|context| {

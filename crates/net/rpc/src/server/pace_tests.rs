@@ -125,8 +125,8 @@ async fn only_a_fast_sender_gets_a_large_window() {
 
 #[tokio::test(start_paused = true)]
 async fn large_requests_of_streams_wait_until_earlier_ones_are_dropped() {
-    // Streams have half of it, and so room for two of these requests.
-    let mut rig = Rig::new(ServerOptions { request_bytes_max: 72 * MIB, ..Default::default() });
+    // One user's streams have a quarter of it, and so room for two of these requests.
+    let mut rig = Rig::new(ServerOptions { request_bytes_max: 144 * MIB, ..Default::default() });
     let client = rig.client(FIRST_WINDOW_BYTES).await;
     let (mut ends, mut readers) = (Vec::new(), Vec::new());
     for bytes in [15 * MIB, 15 * MIB, 15 * MIB, KIB] {

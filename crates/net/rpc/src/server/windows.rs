@@ -5,7 +5,6 @@
 //!
 //! The connection's window is what is unread now, plus two streams' windows. So no number of stalled streams stops another.
 
-use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -21,7 +20,7 @@ use crate::limits::{
 use crate::link::Link;
 use crate::rate::Rate;
 use crate::simulation::Io;
-use crate::unsent::Chunk;
+use crate::unsent::{Budget, Chunk, Share};
 
 /// A stream has this window however full the budget is.
 const WINDOW_BYTES_MIN: usize = 16 << 10;
@@ -35,20 +34,12 @@ const REVIEW_PAUSE: Duration = Duration::from_secs(5);
 /// Calls without any bytes cause no review, which is also when ended calls are forgotten.
 const REQUESTS_MAX: usize = 4 * STREAMS_PER_CONNECTION_MAX as usize;
 
-/// The budget that all connections of a server share.
-#[derive(Debug)]
-pub(super) struct Unread {
-    bytes_max: usize,
-    claimed_bytes: AtomicUsize,
-}
-
 pub(super) struct Windows {
     link: Arc<Link>,
-    unread: Arc<Unread>,
     requests: Vec<Weak<Mutex<Inbound>>>,
     stream_bytes: usize,
     /// The unread bytes, and what the client may send beyond the windows that every connection has.
-    claimed_bytes: usize,
+    claimed: Share,
     rate: Rate,
     /// The time of the last review, and the link's counts then.
     reviewed_at: Instant,
@@ -56,20 +47,13 @@ pub(super) struct Windows {
     taken_bytes: usize,
 }
 
-impl Unread {
-    pub(super) fn new(bytes_max: usize) -> Arc<Self> {
-        Arc::new(Self { bytes_max, claimed_bytes: AtomicUsize::new(0) })
-    }
-}
-
 impl Windows {
-    pub(super) fn new(link: Arc<Link>, unread: Arc<Unread>) -> Self {
+    pub(super) fn new(link: Arc<Link>, unread: &Budget) -> Self {
         Self {
             link,
-            unread,
             requests: Vec::new(),
             stream_bytes: FIRST_WINDOW_BYTES as usize,
-            claimed_bytes: 0,
+            claimed: unread.single_share(),
             rate: Rate::default(),
             reviewed_at: Instant::now(),
             read_bytes: 0,
@@ -101,7 +85,7 @@ impl Windows {
             self.stream_bytes = wanted;
         }
         connection.set_target_window_size(window(unread_bytes + 2 * self.stream_bytes));
-        self.claim(
+        self.claimed.resize(
             unread_bytes + 2 * self.stream_bytes.saturating_sub(FIRST_WINDOW_BYTES as usize),
         );
         true
@@ -123,21 +107,9 @@ impl Windows {
         let before = std::mem::replace(&mut self.taken_bytes, taken_bytes);
         let rate = self.rate.add(taken_bytes.wrapping_sub(before));
         let by_rate = self.stream_bytes.clamp(2 * rate, 8 * rate).max(FIRST_WINDOW_BYTES as usize);
-        let of_others = self.unread.claimed_bytes.load(Relaxed).saturating_sub(self.claimed_bytes);
-        let free_bytes = self.unread.bytes_max.saturating_sub(of_others + unread_bytes);
-        let bytes = by_rate.min(free_bytes / BUDGET_PARTS);
+        let bytes =
+            by_rate.min(self.claimed.left_bytes().saturating_sub(unread_bytes) / BUDGET_PARTS);
         (1 << (bytes + 1).clamp(WINDOW_BYTES_MIN, STREAM_WINDOW_BYTES as usize).ilog2()) - 1
-    }
-
-    fn claim(&mut self, bytes: usize) {
-        let before = std::mem::replace(&mut self.claimed_bytes, bytes);
-        self.unread.claimed_bytes.fetch_add(bytes.wrapping_sub(before), Relaxed);
-    }
-}
-
-impl Drop for Windows {
-    fn drop(&mut self) {
-        self.claim(0);
     }
 }
 

@@ -22,7 +22,6 @@ use http_body::{Frame, SizeHint};
 use parking_lot::Mutex;
 use thalweg_proto::stubs::RequestMemory;
 use thalweg_types::ErrorCode;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service};
@@ -31,9 +30,9 @@ use super::admission::StreamLimit;
 use super::inflate::Encoding;
 use super::{Answer, CallService, body};
 use crate::error::Error;
-use crate::limits::REQUEST_BYTES_MAX;
+use crate::limits::{INFLATED_PARTS, REQUEST_BYTES_MAX, STREAM_PARTS};
+use crate::unsent::{Budget, Share};
 pub use requests::Requests;
-use requests::StreamMemory;
 
 /// Messages up to here are not counted: nearly all but large produce requests.
 const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
@@ -44,7 +43,7 @@ const PREFIX_BYTES: usize = 5;
 /// Shared by all connections of a server.
 #[derive(Debug, Clone)]
 pub struct IntakeLayer {
-    bytes: Arc<Semaphore>,
+    memory: Arc<Memory>,
     /// The methods that may read their messages as [`Requests`].
     stream_paths: &'static [&'static str],
 }
@@ -54,17 +53,27 @@ pub struct IntakeLayer {
 pub struct Intake<S> {
     inner: S,
     layer: IntakeLayer,
-    streams: StreamMemory,
+}
+
+#[derive(Debug)]
+struct Memory {
+    /// Half of `calls`. No room could ever be found for more.
+    message_bytes_max: usize,
+    calls: Budget,
+    /// For [`Requests`]. Each user may have half, so that its slow or frozen writers leave room for those of others.
+    streams: Budget,
+    /// A compressed message waits for this while it holds the other, so they cannot be one.
+    inflated: Budget,
 }
 
 /// The share of the budget that the call's current message holds. The request and the response own it together, because a single message is
 /// processed after the whole request has been read.
-type Held = Arc<Mutex<Permits>>;
+type Held = Arc<Mutex<Shares>>;
 
 #[derive(Default)]
-struct Permits {
-    received: Option<OwnedSemaphorePermit>,
-    decoded: Option<OwnedSemaphorePermit>,
+struct Shares {
+    received: Option<Share>,
+    decoded: Option<Share>,
     /// The call's [`Requests`] count its messages.
     is_counted_apart: bool,
 }
@@ -72,7 +81,7 @@ struct Permits {
 /// A request's body whose messages are counted.
 struct Counted {
     inner: Body,
-    layer: IntakeLayer,
+    memory: Arc<Memory>,
     held: Held,
     messages: Messages,
     is_refused: bool,
@@ -98,40 +107,45 @@ struct Messages {
 }
 
 impl IntakeLayer {
-    /// `bytes_max` is at most 4 GiB; values outside are brought inside.
     pub fn new(bytes_max: usize) -> Self {
-        let bytes_max = bytes_max.clamp(4 * UNCOUNTED_BYTES_MAX, u32::MAX as usize);
-        Self { bytes: Arc::new(Semaphore::new(bytes_max)), stream_paths: &[] }
+        let [calls, streams, inflated] =
+            [1, STREAM_PARTS, INFLATED_PARTS].map(|parts| Budget::new(bytes_max / parts));
+        let memory = Memory { message_bytes_max: bytes_max / 2, calls, streams, inflated };
+        Self { memory: Arc::new(memory), stream_paths: &[] }
     }
 
     #[must_use]
     pub fn with_streams(self, streams: Option<StreamLimit>) -> Self {
         Self { stream_paths: streams.map_or(&[], |streams| streams.paths), ..self }
     }
+}
 
+impl Memory {
     /// Adjusts `held` to the share that a message of this size needs, if there is room for it.
-    fn hold(&self, held: &mut Option<OwnedSemaphorePermit>, bytes: usize) -> bool {
-        let wanted = if bytes <= UNCOUNTED_BYTES_MAX { 0 } else { bytes };
-        let has = held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
-        if wanted <= has {
-            if wanted == 0 {
-                *held = None;
-            } else if let Some(permit) = held {
-                drop(permit.split(has - wanted));
-            }
-            return true;
+    fn hold(&self, held: &mut Option<Share>, bytes: usize) -> Result<(), Error> {
+        if bytes <= UNCOUNTED_BYTES_MAX {
+            *held = None;
+        } else if !held.get_or_insert_with(|| self.calls.single_share()).try_resize(bytes) {
+            self.check_size(bytes)?;
+            let message = format!(
+                "the server is busy: not enough request memory is free for a message of at least \
+                 {bytes} bytes"
+            );
+            return Err(Error::new(ErrorCode::ThrottlingQuotaExceeded, message).not_applied());
         }
-        let more = wanted - has;
-        if wanted > (self.bytes.available_permits() + has) / 2 {
-            return false;
+        Ok(())
+    }
+
+    fn check_size(&self, bytes: usize) -> Result<(), Error> {
+        let bytes_max = self.message_bytes_max;
+        if bytes <= bytes_max {
+            return Ok(());
         }
-        let more = u32::try_from(more).unwrap_or(u32::MAX);
-        match (Arc::clone(&self.bytes).try_acquire_many_owned(more), held) {
-            (Ok(more), Some(permit)) => permit.merge(more),
-            (Ok(more), held @ None) => *held = Some(more),
-            (Err(_), _) => return false,
-        }
-        true
+        let message = format!(
+            "a request needs more than {bytes_max} bytes, which is half of the server's memory for \
+             requests; send less at once, or raise gateway.grpc.request_bytes_max"
+        );
+        Err(Error::new(ErrorCode::MessageTooLarge, message).not_applied())
     }
 }
 
@@ -195,8 +209,7 @@ impl<S> Layer<S> for IntakeLayer {
     type Service = Intake<S>;
 
     fn layer(&self, inner: S) -> Intake<S> {
-        let streams = StreamMemory::new(self.bytes.available_permits() / 2);
-        Intake { inner, layer: self.clone(), streams }
+        Intake { inner, layer: self.clone() }
     }
 }
 
@@ -212,18 +225,17 @@ impl<S: CallService> Service<Request<Body>> for Intake<S> {
     fn call(&mut self, mut request: Request<Body>) -> Answer {
         let held = Held::default();
         let encoding = Encoding::of(request.headers());
-        let (layer, charged) = (self.layer.clone(), Arc::clone(&held));
+        let (memory, charged) = (Arc::clone(&self.layer.memory), Arc::clone(&held));
         request.extensions_mut().insert(RequestMemory(Arc::new(move |bytes| {
-            let is_held = layer.hold(&mut charged.lock().decoded, bytes);
-            if is_held { Ok(()) } else { Err(refusal(bytes)) }
+            Ok(memory.hold(&mut charged.lock().decoded, bytes)?)
         })));
         if self.layer.stream_paths.contains(&request.uri().path()) {
-            request.extensions_mut().insert((self.streams.clone(), Arc::clone(&held)));
+            request.extensions_mut().insert((Arc::clone(&self.layer.memory), Arc::clone(&held)));
         }
         let request = request.map(|inner| {
             Body::new(Counted {
                 inner,
-                layer: self.layer.clone(),
+                memory: Arc::clone(&self.layer.memory),
                 held: Arc::clone(&held),
                 messages: Messages::new(encoding),
                 is_refused: false,
@@ -253,10 +265,10 @@ impl http_body::Body for Counted {
             && !self.held.lock().is_counted_apart
         {
             let bytes = self.messages.came(data);
-            let is_held = self.layer.hold(&mut self.held.lock().received, bytes);
-            if !is_held {
+            let held = self.memory.hold(&mut self.held.lock().received, bytes);
+            if let Err(refusal) = held {
                 self.is_refused = true;
-                return Poll::Ready(Some(Err(refusal(bytes))));
+                return Poll::Ready(Some(Err(refusal.into())));
             }
         }
         Poll::Ready(frame)
@@ -269,14 +281,6 @@ impl http_body::Body for Counted {
     fn size_hint(&self) -> SizeHint {
         self.inner.size_hint()
     }
-}
-
-fn refusal(bytes: usize) -> Status {
-    let message = format!(
-        "the server is busy: not enough request memory is free for a message of at least {bytes} \
-         bytes"
-    );
-    Error::new(ErrorCode::ThrottlingQuotaExceeded, message).not_applied().into()
 }
 
 #[cfg(test)]
@@ -354,20 +358,21 @@ mod tests {
 
     #[test]
     fn a_message_may_have_half_of_what_is_left_and_small_ones_are_free() {
-        let layer = IntakeLayer::new(400 * KIB);
+        let memory = IntakeLayer::new(400 * KIB).memory;
+        let refusal = |held: &mut _, bytes| memory.hold(held, bytes).err().map(|error| error.code);
         let (mut first, mut second, mut small) = (None, None, None);
-        assert!(!layer.hold(&mut first, 201 * KIB));
-        assert!(layer.hold(&mut first, 100 * KIB));
-        assert!(layer.hold(&mut first, 200 * KIB));
-        assert!(!layer.hold(&mut first, 201 * KIB));
-        assert!(layer.hold(&mut second, 100 * KIB));
-        assert!(!layer.hold(&mut second, 101 * KIB));
-        assert!(layer.hold(&mut small, UNCOUNTED_BYTES_MAX));
+        assert_eq!(refusal(&mut first, 201 * KIB), Some(ErrorCode::MessageTooLarge));
+        assert_eq!(refusal(&mut first, 100 * KIB), None);
+        assert_eq!(refusal(&mut first, 200 * KIB), None);
+        assert_eq!(refusal(&mut first, 201 * KIB), Some(ErrorCode::MessageTooLarge));
+        assert_eq!(refusal(&mut second, 100 * KIB), None);
+        assert_eq!(refusal(&mut second, 101 * KIB), Some(ErrorCode::ThrottlingQuotaExceeded));
+        assert_eq!(refusal(&mut small, UNCOUNTED_BYTES_MAX), None);
         assert!(small.is_none());
 
-        assert!(layer.hold(&mut first, 20 * KIB));
-        assert_eq!(layer.bytes.available_permits(), 280 * KIB);
+        assert_eq!(refusal(&mut first, 20 * KIB), None);
+        assert_eq!(memory.calls.figures().bytes, 120 * KIB);
         drop((first, second));
-        assert_eq!(layer.bytes.available_permits(), 400 * KIB);
+        assert_eq!(memory.calls.figures().bytes, 0);
     }
 }

@@ -325,7 +325,8 @@ async fn a_compressed_message_needs_the_memory_of_what_it_becomes() {
     };
     produce(400 << 10).await.unwrap();
     let error = Error::from(produce(600 << 10).await.unwrap_err());
-    assert_eq!(error.code, ErrorCode::ThrottlingQuotaExceeded);
+    assert_eq!((error.code, error.retriable), (ErrorCode::MessageTooLarge, false));
+    assert!(error.message.contains("gateway.grpc.request_bytes_max"), "{error}");
 }
 
 #[tokio::test]

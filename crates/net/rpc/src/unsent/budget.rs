@@ -1,6 +1,7 @@
 //! Counts bytes for all users together and for each, and lets calls wait for them.
 //!
-//! Checking and counting are two steps, so each thread may exceed a limit by one message.
+//! A [`Share`] that may be refused never exceeds the budget. For a call that would wait, checking and counting are two steps, so each thread
+//! may exceed a limit by one message.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -9,8 +10,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 use tokio::sync::Notify;
 
-use super::line::Line;
-use crate::per_user::PerUser;
+use super::line::{Line, Ticket};
+use super::per_user::PerUser;
 
 /// Cheap to clone.
 #[derive(Debug, Clone)]
@@ -47,6 +48,8 @@ pub(super) enum Level {
 #[derive(Debug)]
 struct Pool {
     bytes_max: usize,
+    /// A user leaves one byte free for so many of its own.
+    own_parts: usize,
     all: Use,
     ended_count: AtomicU64,
     freed: Notify,
@@ -72,9 +75,16 @@ struct Use {
 struct Waiting<'a>(&'a Account);
 
 impl Budget {
+    /// One user may have half of what the others leave.
     pub fn new(bytes_max: usize) -> Self {
+        Self::leaving(2, bytes_max)
+    }
+
+    /// One user may have all but one of so many `parts` of what the others leave.
+    pub fn leaving(parts: usize, bytes_max: usize) -> Self {
         Self(Arc::new(Pool {
             bytes_max,
+            own_parts: parts.max(2) - 1,
             all: Use::default(),
             ended_count: AtomicU64::default(),
             freed: Notify::new(),
@@ -85,6 +95,19 @@ impl Budget {
     /// An empty share of this user.
     pub fn share(&self, user: &Arc<str>) -> Share {
         Share { account: self.account(user), bytes: 0 }
+    }
+
+    /// An empty share that counts as a user of its own.
+    pub(crate) fn single_share(&self) -> Share {
+        Share { account: Arc::new(self.new_account()), bytes: 0 }
+    }
+
+    /// Waits in line for so many bytes. They count as half of the budget at most, so that one large message leaves room for other users.
+    pub(crate) async fn wait_for_share(&self, user: &Arc<str>, bytes: usize) -> Share {
+        let (mut share, bytes) = (self.share(user), bytes.min(self.0.bytes_max / 2));
+        let account = Arc::clone(&share.account);
+        account.wait(&mut Ticket::default(), bytes, Level::Full, || share.resize(bytes)).await;
+        share
     }
 
     pub fn figures(&self) -> Figures {
@@ -98,11 +121,11 @@ impl Budget {
     }
 
     pub(super) fn account(&self, user: &Arc<str>) -> Arc<Account> {
-        self.0.accounts.get(user, || Account {
-            pool: Arc::clone(&self.0),
-            own: Use::default(),
-            lines: Default::default(),
-        })
+        self.0.accounts.get(user, || self.new_account())
+    }
+
+    fn new_account(&self) -> Account {
+        Account { pool: Arc::clone(&self.0), own: Use::default(), lines: Default::default() }
     }
 }
 
@@ -119,13 +142,20 @@ impl Account {
     }
 
     /// Waits in line until the bytes are allowed, and then calls `take`.
-    pub(super) async fn wait<T>(&self, bytes: usize, level: Level, take: impl FnOnce() -> T) -> T {
+    pub(super) async fn wait<T>(
+        &self,
+        ticket: &mut Ticket,
+        bytes: usize,
+        level: Level,
+        take: impl FnOnce() -> T,
+    ) -> T {
         let _waiting = Waiting::new(self);
-        let _first = self.line(level).front().await;
+        let _first = self.line(level).front(ticket).await;
         loop {
             let mut freed = pin!(self.pool.freed.notified());
             freed.as_mut().enable();
             if self.allows(bytes, level) {
+                ticket.since = None;
                 return take();
             }
             freed.await;
@@ -154,7 +184,14 @@ impl Account {
     }
 
     fn load(&self) -> usize {
-        self.pool.all.bytes.load(SeqCst) + self.own.bytes.load(SeqCst)
+        self.pool.all.bytes.load(SeqCst) + self.own.bytes.load(SeqCst) / self.pool.own_parts
+    }
+
+    /// How much this user could take while all users have `all_bytes`.
+    fn free_bytes(&self, all_bytes: usize) -> usize {
+        let Pool { bytes_max, own_parts, .. } = *self.pool;
+        let bytes = bytes_max.saturating_sub(all_bytes + self.own.bytes.load(SeqCst) / own_parts);
+        bytes - bytes.div_ceil(own_parts + 1)
     }
 
     fn line(&self, level: Level) -> &Line {
@@ -165,22 +202,42 @@ impl Account {
 impl Share {
     /// How much this user could still take.
     pub fn free_bytes(&self) -> usize {
-        self.account.pool.bytes_max.saturating_sub(self.account.load()) / 2
+        self.account.free_bytes(self.account.pool.all.bytes.load(SeqCst))
     }
 
     /// Makes the share so large if there is room. Otherwise it stays as it is.
     pub fn try_resize(&mut self, bytes: usize) -> bool {
-        let fits = bytes <= self.bytes || bytes - self.bytes <= self.free_bytes();
-        if fits && bytes != self.bytes {
-            self.account.change(std::mem::replace(&mut self.bytes, bytes), bytes);
+        if bytes <= self.bytes {
+            self.resize(bytes);
+            return true;
+        }
+        let (account, more) = (&self.account, bytes - self.bytes);
+        let grow = |all_bytes| (more <= account.free_bytes(all_bytes)).then(|| all_bytes + more);
+        let fits = account.pool.all.bytes.try_update(SeqCst, SeqCst, grow).is_ok();
+        if fits {
+            account.own.bytes.fetch_add(more, SeqCst);
+            self.bytes = bytes;
         }
         fits
+    }
+
+    /// Sets the size, whether or not there is room for it.
+    pub(crate) fn resize(&mut self, bytes: usize) {
+        if bytes != self.bytes {
+            self.account.change(std::mem::replace(&mut self.bytes, bytes), bytes);
+        }
+    }
+
+    /// What the other shares leave of the budget.
+    pub(crate) fn left_bytes(&self) -> usize {
+        let Pool { bytes_max, all, .. } = &*self.account.pool;
+        (bytes_max + self.bytes).saturating_sub(all.bytes.load(SeqCst))
     }
 }
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.try_resize(0);
+        self.resize(0);
     }
 }
 

@@ -1,62 +1,90 @@
-//! A line of calls that serves its oldest and its newest in turn.
+//! A line of calls that serves its newest and its oldest in turn.
 //!
 //! Calls that will stall and calls that will read look the same while they wait. In a plain queue, a new reader would wait until thousands
-//! before it had each got memory, stalled and been ended. Serving the oldest too makes sure that nobody waits for ever.
+//! before it had each got memory, stalled and been ended.
+//!
+//! A call keeps its age for its whole life, so it is not the newest again when it returns. If age alone counted, the oldest and the newest
+//! could return for ever and starve all between them. So every fourth turn is for the call that has gone longest without memory.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Poll, Waker};
 
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+
+static NUMBERS: AtomicU64 = AtomicU64::new(0);
 
 #[derive(Debug, Default)]
-pub(super) struct Line(Arc<Mutex<State>>);
+pub(super) struct Line(Mutex<State>);
 
-/// The place at the front, which passes on when it is dropped.
-#[derive(Debug)]
-pub(super) struct Front(Option<Arc<Mutex<State>>>);
+/// One call's place in any line. It outlasts a wait that is given up.
+#[derive(Debug, Default)]
+pub(super) struct Ticket {
+    /// Drawn when the call first waits.
+    age: Option<u64>,
+    /// Drawn when it first waits after it was served.
+    pub(super) since: Option<u64>,
+}
+
+/// A call in the line. When it is dropped at the front, the next one gets there.
+pub(super) struct Place<'a> {
+    line: &'a Line,
+    age: u64,
+    since: u64,
+}
 
 #[derive(Debug, Default)]
 struct State {
-    is_taken: bool,
-    waiting: VecDeque<oneshot::Sender<Front>>,
-    was_newest: bool,
+    /// The age of the call at the front, which is in neither map.
+    front: Option<u64>,
+    by_age: BTreeMap<u64, (u64, Waker)>,
+    ages_by_since: BTreeMap<u64, u64>,
+    turn: u8,
 }
 
 impl Line {
     pub(super) fn is_empty(&self) -> bool {
-        !self.0.lock().is_taken
+        self.0.lock().front.is_none()
     }
 
-    pub(super) async fn front(&self) -> Front {
-        let (sender, called) = oneshot::channel();
-        {
+    pub(super) async fn front(&self, ticket: &mut Ticket) -> Place<'_> {
+        let since = *ticket.since.get_or_insert_with(|| NUMBERS.fetch_add(1, Relaxed));
+        let age = *ticket.age.get_or_insert(since);
+        let place = Place { line: self, age, since };
+        poll_fn(|context| {
             let mut state = self.0.lock();
-            if !std::mem::replace(&mut state.is_taken, true) {
-                return Front(Some(Arc::clone(&self.0)));
+            if *state.front.get_or_insert(age) == age {
+                return Poll::Ready(());
             }
-            // Calls that have given up are forgotten before the list would grow.
-            if state.waiting.len() == state.waiting.capacity() {
-                state.waiting.retain(|waiting| !waiting.is_closed());
-            }
-            state.waiting.push_back(sender);
-        }
-        called.await.expect("the line outlives those who wait in it")
+            state.by_age.insert(age, (since, context.waker().clone()));
+            state.ages_by_since.insert(since, age);
+            Poll::Pending
+        })
+        .await;
+        place
     }
 }
 
-impl Drop for Front {
+impl Drop for Place<'_> {
     fn drop(&mut self) {
-        while let Some(line) = self.0.take() {
-            let mut state = line.lock();
-            state.was_newest = !state.was_newest;
-            let next =
-                if state.was_newest { state.waiting.pop_back() } else { state.waiting.pop_front() };
-            state.is_taken = next.is_some();
+        let mut state = self.line.0.lock();
+        state.by_age.remove(&self.age);
+        state.ages_by_since.remove(&self.since);
+        if state.front != Some(self.age) {
+            return;
+        }
+        state.turn = (state.turn + 1) % 4;
+        state.front = match state.turn {
+            0 => state.by_age.keys().next().copied(),
+            2 => state.ages_by_since.values().next().copied(),
+            _ => state.by_age.keys().next_back().copied(),
+        };
+        if let Some((since, waker)) = state.front.and_then(|age| state.by_age.remove(&age)) {
+            state.ages_by_since.remove(&since);
             drop(state);
-            if let Some(Err(mut refused)) = next.map(|next| next.send(Front(Some(line)))) {
-                self.0 = refused.0.take();
-            }
+            waker.wake();
         }
     }
 }
@@ -67,20 +95,47 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn the_newest_and_the_oldest_take_turns_and_those_that_gave_up_are_passed_over() {
-        let line = Line::default();
-        let mut front = line.front().now_or_never();
-        let mut waiting: Vec<_> = (0..5).map(|number| (number, Box::pin(line.front()))).collect();
-        assert!(waiting.iter_mut().all(|(_, call)| call.now_or_never().is_none()));
-        drop(waiting.remove(2));
-        let mut order = Vec::new();
-        while front.take().is_some() {
+    /// Five calls wait. `returns` tells whether one that was served joins the line again at once.
+    fn order(turns: usize, gives_up: Option<usize>, returns: impl Fn(usize) -> bool) -> Vec<usize> {
+        let line = &Line::default();
+        let join = |number, mut ticket: Ticket| {
+            let mut call = Box::pin(async move { (line.front(&mut ticket).await, ticket) });
+            assert!((&mut call).now_or_never().is_none());
+            (number, call)
+        };
+        let mut front = line.front(&mut Ticket::default()).now_or_never();
+        let mut waiting: Vec<_> = (0..5).map(|number| join(number, Ticket::default())).collect();
+        waiting.retain(|(number, _)| Some(*number) != gives_up);
+        let (mut order, mut back) = (Vec::new(), None);
+        while order.len() < turns {
+            waiting.extend(back.take().map(|(number, ticket)| join(number, ticket)));
+            drop(front.take());
             waiting.retain_mut(|(number, call)| {
-                let called = call.now_or_never().map(|place| front = Some(place));
-                called.inspect(|()| order.push(*number)).is_none()
+                let Some((place, ticket)) = call.now_or_never() else { return true };
+                back = returns(*number).then_some((*number, Ticket { since: None, ..ticket }));
+                front = Some(place);
+                order.push(*number);
+                false
             });
         }
-        assert_eq!((order, line.is_empty()), (vec![4, 0, 3, 1], true));
+        drop((waiting, front));
+        assert!(line.is_empty());
+        order
+    }
+
+    #[test]
+    fn the_newest_and_the_oldest_take_turns_and_those_that_gave_up_are_passed_over() {
+        assert_eq!(order(4, Some(2), |_| false), [4, 0, 3, 1]);
+    }
+
+    #[test]
+    fn a_call_that_returns_is_as_old_as_it_was() {
+        assert_eq!(order(6, None, |number| number == 0), [4, 0, 3, 0, 2, 1]);
+    }
+
+    #[test]
+    fn calls_that_keep_returning_starve_nobody() {
+        let order = order(12, None, |_| true);
+        assert!((0..5).all(|number| order.contains(&number)), "{order:?}");
     }
 }

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, SemaphorePermit};
 
 use super::budget::{Account, Budget, Level};
+use super::line::Ticket;
 use crate::link::Link;
 use crate::rate::Rate;
 
@@ -68,6 +69,8 @@ struct Inner {
     payer: OnceLock<(Budget, Arc<str>)>,
     /// Looked up when it is first needed, which is never for most calls.
     account: OnceLock<Arc<Account>>,
+    /// Locked while the call waits, so that it never has two places in line.
+    ticket: tokio::sync::Mutex<Ticket>,
 }
 
 #[derive(Debug, Default)]
@@ -152,17 +155,17 @@ impl Outlet {
         account.allows_in_turn(bytes, level).then(|| self.lease(bytes))
     }
 
-    /// Waits in line for what [`Self::try_lease`] has refused.
+    /// Waits in line for what [`Self::try_lease`] has refused. The future may be dropped: the call's next wait has the same place.
     pub async fn wait_for_lease(&self, first_bytes: usize, wanted_bytes: usize) -> Lease {
         let Some(account) = self.account() else { return self.lease(first_bytes) };
         let (bytes, level) = self.plan(account, first_bytes, wanted_bytes);
-        account.wait(bytes, level, || self.lease(bytes)).await
+        account.wait(&mut *self.0.ticket.lock().await, bytes, level, || self.lease(bytes)).await
     }
 
     /// Waits while the user is above its limit. This is for a call that cannot tell the size of its response beforehand.
     pub async fn wait_while_full(&self) {
         if let Some(account) = self.account().filter(|it| !it.allows(0, Level::Full)) {
-            account.wait(0, Level::Full, || ()).await;
+            account.wait(&mut *self.0.ticket.lock().await, 0, Level::Full, || ()).await;
         }
     }
 

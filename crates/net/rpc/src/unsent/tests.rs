@@ -69,6 +69,36 @@ fn a_user_may_keep_half_of_what_the_others_leave() {
     assert_eq!(budget.figures().bytes, 0);
 }
 
+#[test]
+fn a_budget_may_leave_less_to_the_others() {
+    let budget = Budget::leaving(16, 1_600);
+    let (mut first, mut second) = (budget.share(&"a".into()), budget.share(&"b".into()));
+    assert_eq!(
+        [1_501, 750, 1_501, 1_500].map(|it| first.try_resize(it)),
+        [false, true, false, true]
+    );
+    assert_eq!([94, 93].map(|bytes| second.try_resize(bytes)), [false, true]);
+}
+
+#[test]
+fn a_call_that_drops_its_wait_and_returns_does_not_pass_a_newer_one() {
+    let budget = Budget::new(16 * MIB);
+    let held = outlet_of(&budget, "a").lease(8 * MIB);
+    let outlets = [(); 3].map(|()| outlet_of(&budget, "a"));
+    let wait = |number: usize| {
+        let mut wait = Box::pin(outlets[number].wait_for_lease(MIB, MIB));
+        assert!((&mut wait).now_or_never().is_none());
+        wait
+    };
+    let [front, old, mut new] = [0, 1, 2].map(wait);
+    drop(old);
+    let mut old = wait(1);
+    drop((front, held));
+    assert!((&mut old).now_or_never().is_none());
+    assert!((&mut new).now_or_never().is_some());
+    assert!(old.now_or_never().is_some());
+}
+
 #[tokio::test(start_paused = true)]
 async fn when_memory_is_short_a_stream_gets_its_window_until_it_shows_that_it_reads() {
     let (mut rig, budget) = (Rig::new(ServerOptions::default()), Budget::new(64 * MIB));

@@ -1,4 +1,4 @@
-//! The use of the budgets for responses.
+//! The use of the budgets for responses and calls.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -14,23 +14,27 @@ use crate::budgets::Budgets;
 
 /// Empty until the gateway runs.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct MemoryMetrics(Arc<OnceLock<[Budget; 2]>>);
+pub(crate) struct MemoryMetrics(Arc<OnceLock<[Budget; 3]>>);
 
 impl MemoryMetrics {
     pub(crate) fn show(&self, budgets: &Budgets) {
-        self.0.get_or_init(|| [budgets.unsent.clone(), budgets.read_ahead.clone()]);
+        self.0.get_or_init(|| {
+            [&budgets.unsent, &budgets.read_ahead, &budgets.calls].map(Budget::clone)
+        });
     }
 }
 
 impl Collector for MemoryMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let Some(budgets) = self.0.get() else { return Ok(()) };
-        let [unsent, read_ahead] = budgets.each_ref().map(Budget::figures);
+        let [unsent, read_ahead, calls] = budgets.each_ref().map(Budget::figures);
         let gauges = [
             ("unsent_bytes", "gRPC and HTTP responses that wait for clients", unsent.bytes),
             ("unsent_bytes_max", "The budget for unsent responses", unsent.bytes_max),
             ("read_ahead_bytes", "Fetched records that wait for their reader", read_ahead.bytes),
             ("calls_waiting_for_memory", "Calls that wait for that budget", unsent.waiting_count),
+            ("calls_bytes", "What calls hold for themselves and their partitions", calls.bytes),
+            ("calls_bytes_max", "The budget for calls and their partitions", calls.bytes_max),
         ];
         for (name, help, count) in gauges {
             let gauge = ConstGauge::new(i64::try_from(count).unwrap_or(i64::MAX));

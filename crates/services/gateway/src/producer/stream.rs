@@ -51,6 +51,9 @@ const ANSWERS_WAITING_MAX: usize = 64;
 /// How often a stream without unanswered requests looks whether other streams have left room in a leader's buffer.
 const ROOM_PAUSE: Duration = Duration::from_millis(20);
 
+/// A stream counts like a reader of so many partitions, because its client's window is in memory too.
+const COUNTED_PARTITIONS: usize = 12;
+
 type Delivering<'a> = BoxFuture<'a, Result<proto::ProduceResponse, Error>>;
 type Answers = mpsc::Sender<Result<Leased<proto::ProduceStreamResponse>, Status>>;
 
@@ -145,6 +148,8 @@ impl<'a> Pipeline<'a> {
         requests: impl Stream<Item = Result<Unread, Error>>,
         answers: &Answers,
     ) -> Result<(), Error> {
+        let (mut held, user) = (None, &self.context.caller.identity.principal);
+        self.shared.budgets.hold_partitions(&mut held, user, COUNTED_PARTITIONS)?;
         let mut requests = pin!(requests);
         let mut stopped = pin!(self.shared.stopped());
         let mut expired = pin!(self.context.deadline.passed());

@@ -75,10 +75,13 @@ async fn receive(
             () = context.deadline.passed() => Err(too_late()),
         }
     };
+    let mut unstarted = None;
+    shared.budgets.hold_partitions(&mut unstarted, &context.caller.identity.principal, 0)?;
     let first = tokio::select! {
         result = interrupted() => return result,
         first = requests.try_next() => first.map_err(unreadable)?,
     };
+    drop(unstarted);
     let Some(first) = first else { return Ok(()) };
     let Some(Message::Start(start)) = first.message else {
         return Err(Error::invalid_request("the first message must be start"));

@@ -5,12 +5,10 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 use thalweg_proto::consumer::v1::Record;
 use thalweg_proto::queue::v1 as proto;
 use thalweg_routes::Impatient;
-use thalweg_rpc::unsent::{Lease, Outlet};
+use thalweg_rpc::unsent::{Lease, Outlet, Share};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_share::ShareFetcher;
 use thalweg_share_core::{
@@ -48,19 +46,13 @@ pub(super) struct Worker<'a> {
     impatient: Impatient<'a>,
     line: Line<'a>,
     outlet: &'a Outlet,
-    memory: Memory,
+    /// The memory for its partitions.
+    held: Option<Share>,
+    /// The size of a record that was withdrawn because there was no memory for it, and then that memory.
+    lacking_bytes: Option<usize>,
+    granted: Option<Lease>,
     /// The size of the batches that its last records came in.
     acquired_bytes: usize,
-}
-
-/// The memory for a record that was withdrawn because there was none.
-#[derive(Default)]
-enum Memory {
-    #[default]
-    Enough,
-    /// The future keeps its place in line while the worker acknowledges. The lock only makes it `Sync`.
-    Awaited(Mutex<BoxFuture<'static, Lease>>),
-    Granted(Lease),
 }
 
 /// The records of one response.
@@ -98,7 +90,9 @@ impl<'a> Worker<'a> {
             topics,
             member_id,
             outlet: &room.outlet,
-            memory: Memory::Enough,
+            held: None,
+            lacking_bytes: None,
+            granted: None,
             acquired_bytes: ACQUISITION_BYTES_MAX,
         };
         worker.follow_topics()?;
@@ -118,7 +112,9 @@ impl<'a> Worker<'a> {
         let mut turn =
             self.shared.budgets.acquisitions.acquire_many(expected_bytes as u32).await.ok();
         self.follow_topics()?;
-        let lease = self.lease(if records_max > 0 { bytes_max } else { 0 });
+        let wanted_bytes = if records_max > 0 { bytes_max } else { 0 };
+        let lease = self.granted.take().or_else(|| self.outlet.try_lease(0, wanted_bytes));
+        let lease = lease.unwrap_or_else(|| self.outlet.lease(0));
         let bytes_max = bytes_max.min(lease.bytes()).max(1);
         self.member_id.0 = self.member_id.0.wrapping_add(1);
         let leaders = self.shared.broker.routed();
@@ -159,10 +155,8 @@ impl<'a> Worker<'a> {
             };
             failure = failure.or_else(|| added.err());
         }
-        if let Some(bytes) = out.lacking_bytes.filter(|_| out.deliveries.is_empty()) {
-            let outlet = self.outlet.clone();
-            let granted = Box::pin(async move { outlet.wait_for_lease(bytes, bytes).await });
-            self.memory = Memory::Awaited(Mutex::new(granted));
+        if out.deliveries.is_empty() {
+            self.lacking_bytes = out.lacking_bytes.or(self.lacking_bytes);
         }
         if !out.left_out.is_empty() {
             leaders
@@ -189,32 +183,25 @@ impl<'a> Worker<'a> {
 
     /// Whether the last records were withdrawn for lack of memory. If so, acquire none before [`Self::wait_for_memory`] has returned.
     pub(super) fn lacks_memory(&self) -> bool {
-        matches!(self.memory, Memory::Awaited(_))
+        self.lacking_bytes.is_some()
     }
 
     /// Whether the next exchange has the memory that the last one lacked.
     pub(super) fn has_memory_reserved(&self) -> bool {
-        matches!(self.memory, Memory::Granted(_))
+        self.granted.is_some()
     }
 
-    /// The future may be dropped.
+    /// The future may be dropped, because the outlet keeps the place in line.
     pub(super) async fn wait_for_memory(&mut self) {
-        if let Memory::Awaited(granted) = &mut self.memory {
-            self.memory = Memory::Granted(granted.get_mut().await);
+        if let Some(bytes) = self.lacking_bytes {
+            self.granted = Some(self.outlet.wait_for_lease(bytes, bytes).await);
+            self.lacking_bytes = None;
         }
     }
 
-    /// Gives up the place in line, which others may be waiting behind.
+    /// Gives back reserved memory, which others may be waiting for.
     pub(super) fn stop_waiting_for_memory(&mut self) {
-        self.memory = Memory::Enough;
-    }
-
-    fn lease(&mut self, bytes: usize) -> Lease {
-        match std::mem::take(&mut self.memory) {
-            Memory::Granted(lease) => return lease,
-            other => self.memory = other,
-        }
-        self.outlet.try_lease(0, bytes).unwrap_or_else(|| self.outlet.lease(0))
+        (self.lacking_bytes, self.granted) = (None, None);
     }
 
     /// Returns when another exchange may find records, or after `time_max`.
@@ -274,7 +261,9 @@ impl<'a> Worker<'a> {
 
     /// Adds new partitions of the topics. It also checks the permissions, and so runs before every exchange (S4).
     fn follow_topics(&mut self) -> Result<(), Error> {
-        self.fetcher.add(self.partitions()?);
+        let (partitions, user) = (self.partitions()?, &self.context.caller.identity.principal);
+        self.shared.budgets.hold_partitions(&mut self.held, user, partitions.len())?;
+        self.fetcher.add(partitions);
         Ok(())
     }
 

@@ -9,6 +9,7 @@ mod fetch_stream;
 mod kafka;
 mod kafka_calls;
 mod members;
+mod memory;
 mod queues;
 mod reads;
 mod resting;

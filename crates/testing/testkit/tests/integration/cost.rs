@@ -3,7 +3,7 @@
 //! A server with small bounds, so that it soon works as it does after hours: journal files and memory used again. Then one connection
 //! produces with acks=all, five batches in flight, and the kernel's own accounts of the server process are read before and after.
 
-mod memory_limit;
+pub(crate) mod memory_limit;
 mod reading;
 mod replicated;
 

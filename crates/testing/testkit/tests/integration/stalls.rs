@@ -7,6 +7,7 @@ mod calls;
 mod crowd;
 mod gateway;
 mod large;
+mod mix;
 mod outages;
 mod readers;
 mod ways;

@@ -21,8 +21,6 @@ use super::session::{Session, Watched};
 use crate::fetched::Fetched;
 use crate::wire::fetch::PIECE_BYTES;
 
-const BYTES_MAX: usize = 64 << 20;
-
 /// Compaction and erasure do not reach these records, so they expire this long after they came, however often they are asked for.
 const TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -69,6 +67,7 @@ struct Entries {
     by_position: BTreeMap<Position, (Instant, Fetched, Arrivals)>,
     by_expiry: BTreeSet<(Instant, Position)>,
     bytes: usize,
+    bytes_max: usize,
     has_sweeper: bool,
 }
 
@@ -112,8 +111,8 @@ impl Arrivals {
 }
 
 impl Kept {
-    pub(crate) fn new(runtime: Handle) -> Self {
-        Self { runtime, entries: Arc::default() }
+    pub(crate) fn new(runtime: Handle, bytes_max: usize) -> Self {
+        Self { runtime, entries: Arc::new(Mutex::new(Entries { bytes_max, ..Entries::default() })) }
     }
 
     /// Keeps an answer that has just come.
@@ -171,7 +170,7 @@ impl Entries {
 
     fn evict(&mut self) {
         while let Some(&(expiry, position)) = self.by_expiry.first()
-            && (self.bytes > BYTES_MAX || expiry <= Instant::now())
+            && (self.bytes > self.bytes_max || expiry <= Instant::now())
         {
             self.remove(position);
         }
@@ -215,7 +214,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn records_are_taken_once_and_bounded_in_size_and_time() {
-        let (log, kept) = (log(), Kept::new(Handle::current()));
+        let (log, kept) = (log(), Kept::new(Handle::current(), 64 << 20));
         // With the rest of its messages, it counts as 1 MiB.
         let fetched = Fetched { batches: vec![vec![0; PIECE_BYTES].into()], ..Fetched::NOTHING };
         let arrivals = arrived(PIECE_BYTES);
@@ -237,7 +236,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_small_part_of_a_message_is_copied_once_and_lets_the_message_go() {
-        let (position, kept) = ((log(), Offset(0)), Kept::new(Handle::current()));
+        let (position, kept) = ((log(), Offset(0)), Kept::new(Handle::current(), 64 << 20));
         let message = Bytes::from(vec![0; PIECE_BYTES]);
         let part = Fetched { batches: vec![message.slice(..64 << 10)], ..Fetched::NOTHING };
 

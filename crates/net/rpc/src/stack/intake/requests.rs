@@ -13,30 +13,18 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use http_body::Body as _;
 use thalweg_proto::stubs::{Decode, RequestMemory};
 use thalweg_types::{Caller, ErrorCode};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tonic::body::Body;
 use tonic::{Code, Request, Status};
 
-use super::{Held, PREFIX_BYTES, UNCOUNTED_BYTES_MAX};
+use super::{Held, Memory, PREFIX_BYTES, UNCOUNTED_BYTES_MAX};
 use crate::error::Error;
 use crate::limits::REQUEST_BYTES_MAX;
-use crate::per_user::PerUser;
 use crate::stack::inflate::Encoding;
+use crate::unsent::{Budget, Share};
 
 /// A client that stops in the middle of a large message would keep its memory from all others.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-
-/// Shared by all such streams of a server.
-#[derive(Debug, Clone)]
-pub(super) struct StreamMemory {
-    received: Arc<Semaphore>,
-    /// A compressed message waits for this while it holds the other, so they cannot be one.
-    inflated: Arc<Semaphore>,
-    /// Each user may have half of `received`, so that its slow or frozen writers leave room for those of others.
-    shares: Arc<PerUser<Semaphore>>,
-    share_bytes: usize,
-}
 
 /// The requests of one stream.
 pub struct Requests {
@@ -45,40 +33,27 @@ pub struct Requests {
     frame: Bytes,
     encoding: Option<Encoding>,
     decoded: Option<RequestMemory>,
-    memory: Option<(StreamMemory, Held)>,
-    /// What is left of the user's share of that memory.
-    share: Option<Arc<Semaphore>>,
+    memory: Option<(Arc<Memory>, Held)>,
+    user: Arc<str>,
 }
 
 struct Counted {
     message: Bytes,
-    _permit: OwnedSemaphorePermit,
-}
-
-impl StreamMemory {
-    pub(super) fn new(bytes_max: usize) -> Self {
-        let semaphore = |bytes: usize| Arc::new(Semaphore::new(bytes.max(REQUEST_BYTES_MAX)));
-        let (shares, share_bytes) = (Arc::default(), (bytes_max / 2).max(REQUEST_BYTES_MAX));
-        Self { received: semaphore(bytes_max), inflated: semaphore(0), shares, share_bytes }
-    }
-
-    fn share(&self, user: &Arc<str>) -> Arc<Semaphore> {
-        self.shares.get(user, || Semaphore::new(self.share_bytes))
-    }
+    _share: Share,
 }
 
 impl Requests {
     /// Unless the method is among the server's [streams](crate::StreamLimit), its messages are counted like those of any call.
     pub fn new(request: Request<Body>) -> Self {
         let (metadata, mut extensions, body) = request.into_parts();
-        let memory = extensions.remove::<(StreamMemory, Held)>();
+        let memory = extensions.remove::<(Arc<Memory>, Held)>();
         if let Some((_, held)) = &memory {
             held.lock().is_counted_apart = true;
         }
         let encoding = Encoding::of(metadata.as_ref());
         let user = extensions.get::<Arc<Caller>>().map(|caller| &caller.identity.principal);
-        let share = memory.as_ref().zip(user).map(|((memory, _), user)| memory.share(user));
-        Self { body, frame: Bytes::new(), encoding, decoded: extensions.remove(), memory, share }
+        let user = user.cloned().unwrap_or_default();
+        Self { body, frame: Bytes::new(), encoding, decoded: extensions.remove(), memory, user }
     }
 
     /// `None` when the client has closed its side. If the future is dropped, the stream cannot be read any further.
@@ -97,12 +72,10 @@ impl Requests {
             (1, None) => return Err(malformed("it is compressed, but grpc-encoding is missing")),
             _ => return Err(malformed(&format!("its compression flag is {flag}"))),
         };
-        let own = admit(self.share.as_ref(), length).await?;
-        let permit = admit(self.memory.as_ref().map(|(it, _)| &it.received), length).await?;
-        let mut message = tied(tied(self.take(length).await?, permit), own);
+        let share = self.admit(length, |memory| &memory.streams).await?;
+        let mut message = tied(self.take(length).await?, share);
         if let Some(encoding) = encoding {
-            let pool = self.memory.as_ref().map(|(it, _)| &it.inflated);
-            message = Box::pin(inflate(encoding, &message, pool)).await?;
+            message = Box::pin(self.inflate(encoding, &message)).await?;
         }
         M::decode_request(message, self.decoded.as_ref()).map(Some).map_err(broken)
     }
@@ -136,39 +109,37 @@ impl Requests {
         }
         Ok(whole.freeze())
     }
-}
 
-async fn inflate(
-    encoding: Encoding,
-    message: &[u8],
-    pool: Option<&Arc<Semaphore>>,
-) -> Result<Bytes, Error> {
-    let unreadable = |error| malformed(&format!("it cannot be decompressed: {error}"));
-    let bytes = encoding.inflate(message, REQUEST_BYTES_MAX + 1, &mut io::sink());
-    let bytes = bytes.map_err(unreadable)?;
-    let permit = admit(pool, bytes).await?;
-    let mut inflated = Vec::with_capacity(bytes);
-    encoding.inflate(message, bytes, &mut inflated).map_err(unreadable)?;
-    Ok(tied(inflated.into(), permit))
-}
-
-async fn admit(
-    pool: Option<&Arc<Semaphore>>,
-    bytes: usize,
-) -> Result<Option<OwnedSemaphorePermit>, Error> {
-    if bytes > REQUEST_BYTES_MAX {
-        let message = format!("a request has more than {REQUEST_BYTES_MAX} bytes, the limit");
-        return Err(Error::new(ErrorCode::MessageTooLarge, message).not_applied());
+    async fn inflate(&mut self, encoding: Encoding, message: &[u8]) -> Result<Bytes, Error> {
+        let unreadable = |error| malformed(&format!("it cannot be decompressed: {error}"));
+        let bytes = encoding.inflate(message, REQUEST_BYTES_MAX + 1, &mut io::sink());
+        let bytes = bytes.map_err(unreadable)?;
+        let share = self.admit(bytes, |memory| &memory.inflated).await?;
+        let mut inflated = Vec::with_capacity(bytes);
+        encoding.inflate(message, bytes, &mut inflated).map_err(unreadable)?;
+        Ok(tied(inflated.into(), share))
     }
-    match pool.filter(|_| bytes > UNCOUNTED_BYTES_MAX) {
-        Some(pool) => Ok(Arc::clone(pool).acquire_many_owned(bytes as u32).await.ok()),
-        None => Ok(None),
+
+    async fn admit(
+        &mut self,
+        bytes: usize,
+        budget: fn(&Memory) -> &Budget,
+    ) -> Result<Option<Share>, Error> {
+        if bytes > REQUEST_BYTES_MAX {
+            let message = format!("a request has more than {REQUEST_BYTES_MAX} bytes, the limit");
+            return Err(Error::new(ErrorCode::MessageTooLarge, message).not_applied());
+        }
+        let Some((memory, _)) = self.memory.as_ref().filter(|_| bytes > UNCOUNTED_BYTES_MAX) else {
+            return Ok(None);
+        };
+        memory.check_size(bytes)?;
+        Ok(Some(budget(memory).wait_for_share(&self.user, bytes).await))
     }
 }
 
-fn tied(message: Bytes, permit: Option<OwnedSemaphorePermit>) -> Bytes {
-    match permit {
-        Some(permit) => Bytes::from_owner(Counted { message, _permit: permit }),
+fn tied(message: Bytes, share: Option<Share>) -> Bytes {
+    match share {
+        Some(share) => Bytes::from_owner(Counted { message, _share: share }),
         None => message,
     }
 }

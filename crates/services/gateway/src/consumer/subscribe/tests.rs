@@ -294,7 +294,8 @@ impl Client {
             metrics: Arc::new(Metrics::register(&Registry::new())),
         };
         let (stop, stopping) = watch::channel(false);
-        let shared = Arc::new(Shared::new(parts, PATIENCE, Budgets::new(1 << 30), stopping));
+        let options = crate::GatewayOptions { unsent_bytes_max: 1 << 30, ..Default::default() };
+        let shared = Arc::new(Shared::new(parts, PATIENCE, Budgets::new(&options), stopping));
         let (requests, asked) = mpsc::channel(16);
         let (told, messages) = mpsc::channel(messages::WAITING_MAX);
         let subscribed = tokio::spawn(async move {

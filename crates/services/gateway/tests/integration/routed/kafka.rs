@@ -63,6 +63,7 @@ pub(crate) fn backend_with(
         random: Arc::new(OsRandom),
     };
     let options = KafkaOptions {
+        fetch_sessions_bytes_max: 32 << 20,
         static_configs: Default::default(),
         auto_create_topics: false,
         fetch_bytes_max: 1 << 20,

@@ -15,13 +15,13 @@ use crate::hostile::wire::Connection;
 const LIMIT_BYTES: u64 = 1 << 30;
 
 /// A control group of this test's own. Versions 1 and 2 name its files differently.
-struct ControlGroup {
+pub(crate) struct ControlGroup {
     path: PathBuf,
     usage_file: &'static str,
 }
 
 impl ControlGroup {
-    fn with_limit(test: &str, bytes: u64) -> io::Result<Self> {
+    pub(crate) fn with_limit(test: &str, bytes: u64) -> io::Result<Self> {
         let memberships = fs::read_to_string("/proc/self/cgroup")?;
         let (parent, limit_file, usage_file) =
             match memberships.lines().find_map(|line| line.split_once(":memory:")) {
@@ -39,7 +39,7 @@ impl ControlGroup {
     }
 
     /// Writes a script that runs `program` in this group.
-    fn wrap(&self, program: &Path, script: &Path) -> io::Result<()> {
+    pub(crate) fn wrap(&self, program: &Path, script: &Path) -> io::Result<()> {
         let (group, program) = (self.path.display(), program.display());
         let text =
             format!("#!/bin/sh\necho $$ >'{group}/cgroup.procs' && exec '{program}' \"$@\"\n");

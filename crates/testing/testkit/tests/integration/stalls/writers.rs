@@ -11,7 +11,7 @@ use super::calls::{End, LARGE_WINDOW, framed};
 use super::gateway::{self, Gateway, wait_until_steady};
 use super::{MIB, shape};
 
-/// The smallest that is allowed.
+/// About the smallest that admits the largest request.
 const REQUEST_BYTES_MAX: usize = 72 * MIB;
 const PARTITIONS: i32 = 4;
 

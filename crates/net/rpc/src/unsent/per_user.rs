@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 #[derive(Debug)]
-pub(crate) struct PerUser<T>(Mutex<HashMap<Arc<str>, Weak<T>>>);
+pub(super) struct PerUser<T>(Mutex<HashMap<Arc<str>, Weak<T>>>);
 
 impl<T> Default for PerUser<T> {
     fn default() -> Self {
@@ -16,7 +16,7 @@ impl<T> Default for PerUser<T> {
 
 impl<T> PerUser<T> {
     /// Calls `make` if the user has no value.
-    pub(crate) fn get(&self, user: &Arc<str>, make: impl FnOnce() -> T) -> Arc<T> {
+    pub(super) fn get(&self, user: &Arc<str>, make: impl FnOnce() -> T) -> Arc<T> {
         let mut values = self.0.lock();
         if let Some(value) = values.get(user).and_then(Weak::upgrade) {
             return value;
