@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
+use thalweg_invariants::{Mutant, mutant};
 use tokio::sync::Notify;
 
 use super::line::{Line, Ticket};
@@ -133,7 +134,7 @@ impl Account {
     /// A large message needs only a quarter of the level to be free, or one that is larger than the budget could never be sent.
     pub(super) fn allows(&self, bytes: usize, level: Level) -> bool {
         let limit = self.pool.bytes_max / 4 * level as usize;
-        self.load() + bytes.min(limit / 4) <= limit
+        self.load() + bytes.min(limit / 4) <= limit || mutant!(Mutant::M136)
     }
 
     /// Like [`Self::allows`], but not ahead of the calls that wait.
@@ -166,7 +167,8 @@ impl Account {
         for counts in [&self.own, &self.pool.all] {
             counts.bytes.fetch_add(bytes.wrapping_sub(before_bytes), SeqCst);
         }
-        if bytes < before_bytes && self.pool.all.waiting_count.load(SeqCst) > 0 {
+        let is_freed = bytes < before_bytes && !mutant!(Mutant::M137);
+        if is_freed && self.pool.all.waiting_count.load(SeqCst) > 0 {
             self.pool.freed.notify_waiters();
         }
     }

@@ -30,7 +30,7 @@ use thalweg_routes::{OffsetQuery, Position, TopicShape};
 use thalweg_rpc::Error;
 use thalweg_rpc::unsent::{Lease, Share};
 use thalweg_types::{Caller, IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
-use tokio::time::{sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::decode::{Form, Limits, RECORD_OVERHEAD_BYTES, SLICE_TIME};
 use crate::room::Room;
@@ -393,7 +393,7 @@ impl Reader {
         self.withhold_forbidden()?;
         let Some(lease) = granted else { return Ok(self.cut_passed()) };
         let max_bytes = self.terms.max_bytes.min(lease.bytes());
-        let (mut pieces, mut used_bytes, began) = (Vec::new(), 0, std::time::Instant::now());
+        let (mut pieces, mut used_bytes, began) = (Vec::new(), 0, Instant::now());
         for _ in 0..self.hands.list.len() {
             let Some(hand) = self.hands.list.front_mut() else { break };
             let lane = &mut self.lanes[&hand.name];

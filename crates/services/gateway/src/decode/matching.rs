@@ -1,12 +1,13 @@
 //! A filter as a stage of the transcoder, and what it has looked at.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use thalweg_filter::{Decoded, Decoders, Filter};
 use thalweg_record::Record;
 use thalweg_schema::framing::Part;
 use thalweg_types::PartitionIndex;
+use tokio::time::Instant;
 
 /// A filter gives up its thread after this time, so that a costly one delays others only briefly.
 pub(crate) const SLICE_TIME: Duration = Duration::from_millis(50);

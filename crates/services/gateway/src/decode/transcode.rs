@@ -4,14 +4,15 @@
 
 use std::collections::VecDeque;
 use std::sync::LazyLock;
-use std::time::Instant;
 
 use bytes::Bytes;
 use prost::encoding::{WireType, encode_varint, encoded_len_varint};
+use thalweg_env::simulation;
 use thalweg_record::{BatchError, BatchHeader, Batches, DecompressLimits, Record, RecordsCursor};
 use thalweg_rpc::Error;
 use thalweg_types::{CompressionType, ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use super::matching::{Matching, Scanned, Verdict};
 use super::{Hidden, RECORD_OVERHEAD_BYTES, is_heavy, undecodable};
@@ -142,7 +143,7 @@ impl Transcoder {
         &mut self,
         work: impl FnOnce(&mut Self) -> T + Send + 'static,
     ) -> Option<T> {
-        if !self.is_heavy() {
+        if !self.is_heavy() || simulation::is_on() {
             return Some(work(self));
         }
         let turn = HEAVY_WORK.acquire().await;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
+use thalweg_invariants::{Mutant, mutant};
 use thalweg_routes::{OffsetQuery, Position};
 use thalweg_rpc::Error;
 use thalweg_types::{Caller, ErrorCode, IsolationLevel, LeaderEpoch, Offset, TopicPartition};
@@ -194,7 +195,7 @@ impl Logs {
         };
         // An epoch that the leader has not reached is from elsewhere, and says nothing about this log.
         let Some(end) = end_of(position.epoch).await? else { return Ok(None) };
-        let is_short = end.end_offset < position.offset;
+        let is_short = end.end_offset < position.offset && !mutant!(Mutant::M138);
         if end.epoch == position.epoch {
             return Ok(is_short.then_some(end.end_offset));
         }

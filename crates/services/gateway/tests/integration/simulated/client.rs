@@ -151,6 +151,11 @@ impl Client {
                 self.count(Event::Cancelled);
                 return false;
             }
+            Err(End::Failed(status)) if is_refusal(&status) => {
+                self.note(format_args!("is refused"));
+                self.count(Event::Refused);
+                return false;
+            }
             Err(End::Failed(status))
                 if status.code() == Code::ResourceExhausted && self.call.paused >= STALL_TIME =>
             {
@@ -236,6 +241,13 @@ impl Client {
         world.is_calm
             && (0..PARTITIONS_MAX).all(|it| self.progress.owed(world, it, ENDLESS).is_none())
     }
+}
+
+/// Whether the call did not fit the budget for partitions, and says so.
+fn is_refusal(status: &Status) -> bool {
+    status.code() == Code::ResourceExhausted
+        && status.message().contains("memory for calls and their partitions")
+        && Error::from(status.clone()).retriable
 }
 
 impl Call {

@@ -34,7 +34,7 @@ macro_rules! events {
 events! {
     LargeRecord CompressedBatch Aborted LeaderMoved LeaderAbsent UncleanElection Trimmed Compacted
     TombstoneErased Grown CreatedAgain
-    Stalled Crawled Cancelled WaitedForMemory EndedForStalling
+    Stalled Crawled Cancelled Refused WaitedForMemory EndedForStalling
     Read ReadFiltered ReadAddedPartition CaughtUp Fetched Streamed Searched Subscribed Sought Committed
     FailedForTrimmed FailedForReplaced FailedForErased FailedForDeleted Warned
     SkippedTrimmed SkippedReplaced SkippedErased

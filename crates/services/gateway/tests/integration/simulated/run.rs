@@ -37,6 +37,8 @@ const CLIENTS: usize = 20;
 const USERS: usize = 4;
 
 const BUDGET_BYTES: usize = 256 << 10;
+/// Not quite enough for all clients at once.
+const CALLS_BYTES: usize = (CLIENTS - 2) * (16 << 10);
 /// Checking and counting are two steps, so each thread may exceed the budget by one message.
 const ALLOWANCE_BYTES: usize = VALUE_BYTES_MAX.max(MESSAGE_BYTES_MAX as usize) + (1 << 10);
 
@@ -66,6 +68,7 @@ async fn run(seed: u64) -> Report {
     };
     let options = GatewayOptions {
         unsent_bytes_max: BUDGET_BYTES,
+        calls_bytes_max: CALLS_BYTES,
         lag_interval: Duration::ZERO,
         ..Default::default()
     };
@@ -97,30 +100,37 @@ async fn run(seed: u64) -> Report {
         }
         coordinator.advance();
         sleep(STEP_TIME).await;
-        check_budget(&world, &registry);
+        check_budget(
+            &world,
+            &registry,
+            [BUDGET_BYTES + ALLOWANCE_BYTES, BUDGET_BYTES / 2, CALLS_BYTES],
+        );
         std::iter::from_fn(|| clients.try_join_next()).for_each(Result::unwrap);
-        if clients.is_empty() || world.lock().report.violation.is_some() {
+        if world.lock().report.violation.is_some() {
+            return std::mem::take(&mut world.lock().report);
+        } else if clients.is_empty() {
             break;
         }
     }
-    let mut world = world.lock();
-    if !clients.is_empty() && world.report.violation.is_none() {
+    if clients.is_empty() {
+        // With the clients gone, every byte must come back.
+        sleep(Duration::from_secs(10)).await;
+        check_budget(&world, &registry, [0; 3]);
+    } else {
         let what = format!("{} clients lack records long after the last change", clients.len());
-        world.fail((Rule::ServedInTime, what));
+        world.lock().fail((Rule::ServedInTime, what));
     }
-    std::mem::take(&mut world.report)
+    std::mem::take(&mut world.lock().report)
 }
 
-fn check_budget(world: &SharedWorld, registry: &Registry) {
+fn check_budget(world: &SharedWorld, registry: &Registry, limits: [usize; 3]) {
     let (metrics, mut world) = (registry.encode().unwrap(), world.lock());
     let gauge = |name: &str| -> usize {
         let line = metrics.lines().find(|line| !line.starts_with('#') && line.contains(name));
         line.expect(name).rsplit(' ').next().unwrap().parse().unwrap()
     };
-    for (name, bytes_max) in [
-        ("_unsent_bytes ", BUDGET_BYTES + ALLOWANCE_BYTES),
-        ("_read_ahead_bytes ", BUDGET_BYTES / 2),
-    ] {
+    let names = ["_unsent_bytes ", "_read_ahead_bytes ", "_calls_bytes "];
+    for (name, bytes_max) in names.into_iter().zip(limits) {
         if gauge(name) > bytes_max {
             world.fail((Rule::WithinBudget, format!("{name}is {}, not {bytes_max}", gauge(name))));
         }
