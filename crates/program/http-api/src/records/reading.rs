@@ -121,7 +121,7 @@ impl Reading {
         })
     }
 
-    async fn starts_of_last(&self, partitions: &[i32], count: u64) -> Result<Vec<(i32, Offset)>, Error> {
+    async fn starts_of_last(&self, partitions: &[i32], count: i64) -> Result<Vec<(i32, Offset)>, Error> {
         let starts = self.list(partitions, OffsetSpec::Earliest).await?;
         let logs = starts.into_iter().zip(self.list(partitions, OffsetSpec::Latest).await?);
         let searches = partitions.iter().zip(logs).map(|(&partition, (start, end))| async move {

@@ -56,7 +56,7 @@ pub(crate) async fn reset(
         share::progress(shared, group, context).await?.starts
     } else {
         let Starts { mut kept, added } =
-            offsets::starts(shared, group, None, false, context).await?;
+            offsets::starts(shared, group, None, &Default::default(), false, context).await?;
         // An added partition that is left out would be read from its beginning. It has no offset to shift, though.
         if !matches!(to, To::Shift(_)) {
             kept.extend(added.into_iter().map(|name| (name, Ok(None))));

@@ -34,7 +34,7 @@ class Writing(Case):
         self.create()
         self.ok(self.post_records([{"key_base64": "/w==", "value": [1], "timestamp_ms": int(time.time() * 1000) - 5}]))
         page, lines = self.get().body, self.get(headers={"Accept": "application/x-ndjson"})
-        self.assertEqual(lines.headers["Thalweg-Next"], "0:1")
+        self.assertEqual(lines.headers["Thalweg-Next"], self.ok(self.get())["next"])
         self.ok(self.post(page, JSON))
         self.ok(self.post(lines.body, LINES))
         records = [record | {"offset": 0} for record in self.ok(self.get())["records"]]
@@ -155,6 +155,15 @@ class Reading(Case):
             seen += page["records"]
         self.assertEqual(sorted(record["value"][0] for record in seen), list(range(80)))
 
+    def test_a_page_is_in_the_order_of_its_timestamps(self) -> None:
+        self.create(3)
+        now = int(time.time() * 1000)
+        for partition in range(3):
+            self.ok(self.post_records([{"value": [n], "timestamp_ms": now - 99 + n} for n in range(partition, 30, 3)], f"partition={partition}"))
+        first = self.ok(self.get("limit=7"))
+        seen = [record["value"] for record in first["records"]] + self.values(f"from={first['next']}")
+        self.assertEqual(seen, [[n] for n in range(30)])
+
     def test_a_page_waits_for_its_first_record(self) -> None:
         self.create()
         threading.Timer(0.3, self.post, ["late"]).start()
@@ -185,7 +194,7 @@ class Following(Case):
         stream = self.stream("from=latest")
         self.ok(call("Admin/CreatePartitions", {"topics": [{"topic": self.topic, "partitionCount": 2}]}))
         self.ok(self.post("new", query="partition=1"))
-        self.assertEqual((stream.values(1), stream.last_id), (["new"], "0:1,1:1"))
+        self.assertEqual((stream.values(1), self.values(f"from={stream.last_id}")), (["new"], []))
         self.ok(call("Admin/DeleteTopics", {"names": [self.topic]}))
         self.assertEqual([kind for kind, _ in stream.events()], ["failure"])
         self.refused(self.get(headers=EVENTS | {"Last-Event-ID": stream.last_id}), 404, "no topic")

@@ -140,7 +140,7 @@ fn the_guide_works_with_curl_alone() {
     let printed = run(&script("docs/guides/http.md", "curl").replace("127.0.0.1:8080", "$HTTP"));
     assert!(!printed.contains("\"outcome\""), "{printed}");
     assert_eq!(printed.matches(r#""offset":4}]"#).count(), 2, "{printed}");
-    assert!(printed.contains(r#""next":"0:5""#), "{printed}");
+    assert!(printed.contains(r#""next":"c2"#), "{printed}");
     assert!(printed.contains(r#"{"offsets":[{"partition":0,"offset":5,"#), "{printed}");
     let has_event = |key| printed.lines().any(|it| it.starts_with("data: {") && it.contains(key));
     assert!(has_event(r#""key":"alice""#) && !has_event(r#""key":"bob""#), "{printed}");

@@ -244,6 +244,10 @@ impl Reader {
             lane.fetched_to = log.end_offset().unwrap_or(offset);
             let has_more = lane.fetched_to < log.readable_end(self.terms.isolation);
             lane.stage = if has_more { Stage::Behind } else { Stage::AtEnd };
+            // After an unclean election, the log may never again reach the end that it had.
+            if !has_more && lane.first_end.take_if(|end| *end > log.high_watermark).is_some() {
+                self.fetches.next_survey.get_or_insert(2 * PAUSE);
+            }
             if lane.is_paused {
                 continue;
             }
@@ -285,7 +289,7 @@ impl Reader {
         let (lane, end) = (&mut self.lanes[place], log.readable_end(self.terms.isolation));
         lane.first_end = Some(end);
         if !follows {
-            lane.end = end;
+            lane.end = lane.end.min(end);
         }
         if lane.stage == Stage::AtEnd && lane.fetched_to < end {
             lane.stage = Stage::Behind;

@@ -20,6 +20,7 @@ pub(crate) struct Read {
     responses: Responses<proto::ReadResponse>,
     /// Of the last response.
     pub(crate) cursor: String,
+    has_caught_up: bool,
 }
 
 pub(crate) fn orders() -> proto::ReadRequest {
@@ -33,15 +34,15 @@ fn after(cursor: &str) -> proto::ReadRequest {
 impl Read {
     pub(crate) async fn open(channel: &Channel, request: proto::ReadRequest) -> Self {
         let responses = ConsumerClient::new(channel.clone()).read(request).await;
-        Self { responses: Responses(responses), cursor: String::new() }
+        Self { responses: Responses(responses), cursor: String::new(), has_caught_up: false }
     }
 
     /// The records of one response, each as its partition and value, such as `0a`.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<String>>, Status> {
         let response = timeout(PATIENCE, self.responses.message()).await.expect("in time")?;
-        let Some(proto::ReadResponse { records, cursor }) = response else { return Ok(None) };
+        let Some(proto::ReadResponse { records, cursor, caught_up, .. }) = response else { return Ok(None) };
         assert!(!cursor.is_empty());
-        self.cursor = cursor;
+        (self.cursor, self.has_caught_up) = (cursor, caught_up);
         let text = |it: proto::Record| {
             format!("{}{}", it.partition, String::from_utf8_lossy(&it.value.unwrap()))
         };
@@ -112,7 +113,7 @@ async fn a_topic_is_read_to_the_end_that_it_had_and_goes_on_from_any_cursor() {
     produce(&rig, 3, &["e"]).await;
     let start = proto::OffsetSpec::Latest.into();
     assert_eq!(read(&rig, proto::ReadRequest { start, ..after(&stream.cursor) }).await.0, ["3e"]);
-    assert_eq!(read(&rig, after("0:1,1:0,2:2")).await.0, ["0b", "3e"], "a cursor of the HTTP API");
+    assert_eq!(read(&rig, after("0:1,1:0,2:2")).await.0, ["0b", "3e"], "a cursor as people write it");
     assert_eq!(
         read(&rig, proto::ReadRequest { partitions: vec![2, 2], ..orders() }).await.0,
         all[2..]
@@ -174,6 +175,27 @@ async fn a_follower_gets_new_records_and_added_partitions_until_its_gateway_stop
     assert_eq!(read(&rig, after(&first)).await.0, ["0a", "1b"]);
     let (_, ended) = tokio::join!(rig.gateway.shutdown(), stream.rest());
     assert_eq!(ended.unwrap_err().code(), Code::Unavailable);
+}
+
+#[tokio::test]
+async fn a_follower_says_when_it_has_sent_what_the_topic_had_and_a_filter_moves_its_cursor() {
+    let rig = Rig::start(&[("orders", 2)]).await;
+    produce(&rig, 0, &["tea", "milk", "tea"]).await;
+    produce(&rig, 1, &["milk", "tea", "milk"]).await;
+    let filter = Some(proto::RecordFilter { contains: "tea".to_owned(), ..Default::default() });
+    let request = proto::ReadRequest { filter, follow: true, max_bytes: 1, ..orders() };
+    let (mut stream, mut seen) = (Read::open(&rig.channel, request).await, Vec::new());
+    while !stream.has_caught_up {
+        seen.extend(stream.next().await.unwrap().unwrap());
+    }
+    seen.sort();
+    assert_eq!(seen, ["0tea", "0tea", "1tea"]);
+    assert!(read(&rig, after(&stream.cursor)).await.0.is_empty());
+    produce(&rig, 1, &["milk", "tea"]).await;
+    assert_eq!((stream.next_records().await, stream.has_caught_up), (vec!["1tea".to_owned()], true));
+
+    let filter = Some(proto::RecordFilter { expression: "value.".to_owned(), ..Default::default() });
+    assert_refused(&refusal(&rig, proto::ReadRequest { filter, ..orders() }).await, ErrorCode::InvalidRequest);
 }
 
 #[tokio::test]
@@ -283,7 +305,7 @@ async fn a_read_ends_at_its_deadline() {
     request.set_timeout(Duration::from_millis(500));
     let ended = async {
         let responses = rig.consumer().read(request).await?.into_inner();
-        Read { responses, cursor: String::new() }.rest().await
+        Read { responses, cursor: String::new(), has_caught_up: false }.rest().await
     };
     assert_eq!(Error::from(ended.await.unwrap_err()).code, ErrorCode::RequestTimedOut);
 }
