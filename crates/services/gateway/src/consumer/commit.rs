@@ -11,7 +11,7 @@ use super::fetch::PARTITIONS_MAX;
 use crate::convert;
 use crate::convert::Name;
 use crate::coordinators::non_member;
-use crate::groups::offsets::{Member, Position};
+use crate::groups::offsets::{Member, GroupOffset};
 use crate::groups::{group_id, offsets};
 use crate::rights::Refused;
 use crate::shared::Shared;
@@ -43,7 +43,7 @@ pub(super) async fn commit(
 pub(crate) fn check_commit(
     committer: Option<proto::GroupMembership>,
     offsets: Vec<proto::OffsetToCommit>,
-) -> Result<(Member, BTreeMap<Name, Position>), Error> {
+) -> Result<(Member, BTreeMap<Name, GroupOffset>), Error> {
     convert::some_but_at_most("offsets", offsets.len(), PARTITIONS_MAX)?;
     let member = committer.map(member).transpose()?.unwrap_or_default();
     let mut positions = BTreeMap::new();
@@ -132,7 +132,7 @@ fn member(given: proto::GroupMembership) -> Result<Member, Error> {
     Ok(Member { member_id: given.member_id, epoch: given.epoch, instance_id })
 }
 
-fn position(given: proto::OffsetToCommit) -> Result<(Name, Position), Error> {
+fn position(given: proto::OffsetToCommit) -> Result<(Name, GroupOffset), Error> {
     if given.offset < 0 {
         return Err(Error::invalid_request(format!(
             "offset must not be negative: {}",
@@ -143,7 +143,7 @@ fn position(given: proto::OffsetToCommit) -> Result<(Name, Position), Error> {
         return Err(Error::invalid_request("leader_epoch must not be negative"));
     }
     convert::at_most("the size of metadata in bytes", given.metadata.len(), METADATA_BYTES_MAX)?;
-    let position = Position {
+    let position = GroupOffset {
         offset: given.offset,
         leader_epoch: given.leader_epoch.unwrap_or(-1),
         metadata: given.metadata,

@@ -12,7 +12,7 @@ use thalweg_types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
 use super::messages::with_pieces;
 use super::offsets::offset_query;
-use super::reader::{Appetite, Event, Lane, Piece, Reader, Start, Terms};
+use super::reader::{Appetite, Event, Track, Piece, Reader, Start, Terms};
 use crate::convert;
 use crate::decode::Form;
 use crate::room::Room;
@@ -74,11 +74,11 @@ pub(super) async fn fetch(
     for piece in pieces.into_iter().flatten() {
         answers.entry(piece.name()).or_insert(piece);
     }
-    let answer = |(name, lane): (&TopicPartition, &Lane)| {
+    let answer = |(name, track): (&TopicPartition, &Track)| {
         let key = (name.topic.to_string(), name.partition.0);
-        answers.remove(&key).unwrap_or_else(|| Piece { answer: lane.answer(name), ..Piece::default() })
+        answers.remove(&key).unwrap_or_else(|| Piece { answer: track.answer(name), ..Piece::default() })
     };
-    Ok(with_pieces(&proto::FetchResponse::default(), reader.lanes().iter().map(answer)))
+    Ok(with_pieces(&proto::FetchResponse::default(), reader.tracks().iter().map(answer)))
 }
 
 /// The entry that tells a client why a partition is read no longer, if that is what the event says.
@@ -88,7 +88,7 @@ pub(super) fn failure(reader: &Reader, event: Event) -> Option<(convert::Name, P
         Event::Gap(name, gap) => (name.clone(), gap.error(name, "")),
         _ => return None,
     };
-    let answer = reader.lanes().get(&name)?.answer(&name);
+    let answer = reader.tracks().get(&name)?.answer(&name);
     let answer = proto::FetchedPartition { error: Some(error.to_detail()), ..answer };
     let piece = Piece { answer, ..Piece::default() };
     Some((piece.name(), piece))
@@ -103,22 +103,22 @@ pub(super) fn bytes_or(field: &str, given: u32, default: u32) -> Result<u32, Err
 }
 
 /// The positions to read from, checked: each partition once.
-pub(super) fn partitions(given: Vec<proto::FetchPartition>) -> Result<Vec<(TopicPartition, Lane)>, Error> {
+pub(super) fn partitions(given: Vec<proto::FetchPartition>) -> Result<Vec<(TopicPartition, Track)>, Error> {
     convert::some_but_at_most("partitions", given.len(), PARTITIONS_MAX)?;
     let mut seen = HashSet::with_capacity(given.len());
     let check = |given: proto::FetchPartition| {
-        let lane = lane(&given)?;
+        let track = track(&given)?;
         let (topic, partition) = (convert::topic_name(&given.topic)?, convert::partition(given.partition)?);
         let name = TopicPartition { topic, partition };
         if !seen.insert(name.clone()) {
             return Err(Error::invalid_request(format!("{name} is listed twice")));
         }
-        Ok((name, lane))
+        Ok((name, track))
     };
     given.into_iter().map(check).collect()
 }
 
-fn lane(given: &proto::FetchPartition) -> Result<Lane, Error> {
+fn track(given: &proto::FetchPartition) -> Result<Track, Error> {
     let start = match (given.start, given.offset, given.timestamp_ms) {
         (0, offset @ ..0, 0) => {
             let message = format!("offset must not be negative: {offset}; for the beginning or the end, set start");
@@ -133,7 +133,7 @@ fn lane(given: &proto::FetchPartition) -> Result<Lane, Error> {
         return Err(Error::invalid_request("leader_epoch must not be negative"));
     }
     let max_bytes = bytes_or("max_bytes", given.max_bytes, PARTITION_BYTES_DEFAULT)?;
-    let mut lane = Lane::new(None, start, max_bytes as usize);
-    lane.reader_epoch = given.leader_epoch.map_or(LeaderEpoch::NONE, LeaderEpoch);
-    Ok(lane)
+    let mut track = Track::new(None, start, max_bytes as usize);
+    track.reader_epoch = given.leader_epoch.map_or(LeaderEpoch::NONE, LeaderEpoch);
+    Ok(track)
 }

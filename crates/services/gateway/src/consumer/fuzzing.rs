@@ -17,7 +17,7 @@ pub fn check_fetch(request: proto::FetchRequest) {
     let places: HashSet<_> =
         partitions.iter().map(|(name, _)| name).collect();
     assert_eq!(places.len(), asked);
-    assert!(partitions.iter().all(|(_, lane)| lane.position.offset >= Offset::NONE && lane.max_bytes > 0));
+    assert!(partitions.iter().all(|(_, track)| track.position.offset >= Offset::NONE && track.max_bytes > 0));
 }
 
 /// Decodes batches to records from an offset on: none is below it, they go up, and only the first may exceed the budget. The

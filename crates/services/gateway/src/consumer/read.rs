@@ -21,7 +21,7 @@ use super::fetch;
 use super::messages::{self, with_records};
 use super::offsets::offset_query;
 use super::reader::{
-    self, Appetite, Cause, Cut, Event, Gap, Lane, Matcher, Piece, Reader, STARTS_WAIT_MAX, Start,
+    self, Appetite, Cause, Cut, Event, Gap, Track, Matcher, Piece, Reader, STARTS_WAIT_MAX, Start,
     Survey, Terms,
 };
 use crate::convert;
@@ -106,16 +106,16 @@ async fn open(
     Cursor::check_named(topic.as_str(), shape, &named).map_err(|it| Error::invalid_request(it.message))?;
     let positions = cursor.as_ref().map_or(&[][..], |cursor| &cursor.positions);
     let start = if cursor.is_some() { OffsetQuery::Earliest } else { start };
-    let lane = |index: i32| {
+    let track = |index: i32| {
         let position = usize::try_from(index).ok().and_then(|index| *positions.get(index)?);
-        let lane = Lane::new(Some(shape.id), position.map_or(Start::Query(start), Start::At), partition_bytes);
-        (TopicPartition { topic: topic.clone(), partition: PartitionIndex(index) }, lane)
+        let track = Track::new(Some(shape.id), position.map_or(Start::Query(start), Start::At), partition_bytes);
+        (TopicPartition { topic: topic.clone(), partition: PartitionIndex(index) }, track)
     };
     let mut reader = Reader::new(shared, &context.caller, room, terms);
     if named.is_empty() {
-        reader.add((0..shape.partition_count).map(lane))?;
+        reader.add((0..shape.partition_count).map(track))?;
     } else {
-        reader.add(named.iter().copied().map(lane))?;
+        reader.add(named.iter().copied().map(track))?;
     }
     // The first partitions can fill a response. So a client that takes one from each call gets others first as it advances.
     let progress = positions.iter().flatten().fold(0_usize, |sum, it| sum.wrapping_add(it.offset.0 as usize));
@@ -242,7 +242,7 @@ impl Read<'_> {
         let Cut { mut pieces, mut lease } = cut.unwrap_or_else(|| Cut { pieces: Vec::new(), lease: self.room.outlet.lease(0) });
         let mut response = proto::ReadResponse {
             cursor: self.cursor(),
-            caught_up: self.sent.caught_up || self.reader.lanes().values().all(Lane::has_caught_up),
+            caught_up: self.sent.caught_up || self.reader.tracks().values().all(Track::has_caught_up),
             ..Default::default()
         };
         self.has_news = false;
@@ -264,8 +264,8 @@ impl Read<'_> {
     fn cursor(&self) -> String {
         let Some(shape) = self.reader.shape() else { return String::new() };
         let mut positions = vec![None; shape.partition_count.unsigned_abs() as usize];
-        for (name, lane) in self.reader.lanes() {
-            positions[name.partition.0.unsigned_abs() as usize] = Some(lane.position).filter(|it| it.offset >= Offset::ZERO);
+        for (name, track) in self.reader.tracks() {
+            positions[name.partition.0.unsigned_abs() as usize] = Some(track.position).filter(|it| it.offset >= Offset::ZERO);
         }
         Cursor { topic_id: shape.id, positions }.to_string()
     }

@@ -14,7 +14,7 @@ mod fetches;
 mod gap;
 mod hands;
 mod in_hand;
-mod lane;
+mod track;
 mod lookups;
 mod matcher;
 mod permitted;
@@ -39,8 +39,8 @@ use fetches::Fetches;
 pub(super) use gap::{Cause, Gap};
 use hands::Hands;
 pub(super) use in_hand::Piece;
-use lane::Stage;
-pub(super) use lane::{Lane, Start};
+use track::Stage;
+pub(super) use track::{Track, Start};
 use lookups::{Lookups, Question};
 pub(super) use matcher::Matcher;
 pub(super) use permitted::check as check_right;
@@ -59,8 +59,8 @@ pub(super) struct Reader {
     caller: Arc<Caller>,
     pub(super) terms: Terms,
     /// In the order in which they were added.
-    lanes: IndexMap<TopicPartition, Lane>,
-    lanes_memory: Option<Share>,
+    tracks: IndexMap<TopicPartition, Track>,
+    tracks_memory: Option<Share>,
     whole: Option<Whole>,
     lookups: Lookups,
     fetches: Fetches,
@@ -174,8 +174,8 @@ impl Reader {
             shared: Arc::clone(shared),
             caller: Arc::clone(caller),
             terms,
-            lanes: IndexMap::new(),
-            lanes_memory: None,
+            tracks: IndexMap::new(),
+            tracks_memory: None,
             whole: None,
             fetches: Fetches::default(),
             placed: Vec::new(),
@@ -188,21 +188,21 @@ impl Reader {
     /// Fails before it takes any partition, if there is no memory for them all.
     pub(super) fn add(
         &mut self,
-        lanes: impl ExactSizeIterator<Item = (TopicPartition, Lane)>,
+        tracks: impl ExactSizeIterator<Item = (TopicPartition, Track)>,
     ) -> Result<(), Error> {
-        self.hold(self.lanes.len() + lanes.len())?;
-        self.lanes.reserve_exact(lanes.len());
+        self.hold(self.tracks.len() + tracks.len())?;
+        self.tracks.reserve_exact(tracks.len());
         let image = self.shared.feed.image();
-        for (name, mut lane) in lanes {
-            lane.topic_id = lane.topic_id.or_else(|| Some(image.topic(name.topic.as_str())?.id));
-            match lane.start {
+        for (name, mut track) in tracks {
+            track.topic_id = track.topic_id.or_else(|| Some(image.topic(name.topic.as_str())?.id));
+            match track.start {
                 Start::At(_) => self.placed.push((name.clone(), None)),
                 Start::Query(query) => {
-                    self.lookups.ask(&name, &mut lane, Question::Start(query));
+                    self.lookups.ask(&name, &mut track, Question::Start(query));
                     self.fetches.pause(STARTS_WAIT_MAX);
                 }
             }
-            self.lanes.insert(name, lane);
+            self.tracks.insert(name, track);
         }
         self.wake();
         Ok(())
@@ -214,30 +214,30 @@ impl Reader {
     }
 
     pub(super) fn retain(&mut self, is_kept: impl Fn(&TopicPartition) -> bool) {
-        self.lanes.retain(|name, _| is_kept(name));
+        self.tracks.retain(|name, _| is_kept(name));
         self.placed.retain(|(name, _)| is_kept(name));
         self.forget(|name| !is_kept(name));
         // Giving memory back cannot fail.
-        let _ = self.hold(self.lanes.len());
+        let _ = self.hold(self.tracks.len());
     }
 
     /// Tells each partition which offsets to read next, and how many bytes of them at a time. `None` pauses it.
     pub(super) fn steer(&mut self, aim: impl Fn(&TopicPartition) -> Option<(Range<Offset>, usize)>) {
         let (mut moved, mut is_changed) = (HashSet::new(), false);
-        for (name, lane) in &mut self.lanes {
+        for (name, track) in &mut self.tracks {
             let aim = aim(name);
-            if std::mem::replace(&mut lane.is_paused, aim.is_none()) != aim.is_none() {
+            if std::mem::replace(&mut track.is_paused, aim.is_none()) != aim.is_none() {
                 is_changed = true;
-                moved.extend(lane.is_paused.then(|| name.clone()));
+                moved.extend(track.is_paused.then(|| name.clone()));
             }
             let Some((offsets, max_bytes)) = aim else { continue };
-            is_changed |= std::mem::replace(&mut lane.end, offsets.end) != offsets.end;
-            lane.max_bytes = max_bytes;
-            if offsets.start != lane.position.offset {
-                lane.move_to(Position::at(offsets.start));
+            is_changed |= std::mem::replace(&mut track.end, offsets.end) != offsets.end;
+            track.max_bytes = max_bytes;
+            if offsets.start != track.position.offset {
+                track.move_to(Position::at(offsets.start));
                 moved.insert(name.clone());
-            } else if lane.stage == Stage::Stopped {
-                lane.stage = Stage::Behind;
+            } else if track.stage == Stage::Stopped {
+                track.stage = Stage::Behind;
                 moved.insert(name.clone());
             }
         }
@@ -249,18 +249,18 @@ impl Reader {
 
     /// Moves a partition past its gap.
     pub(super) fn go_on(&mut self, name: &TopicPartition, position: Position) {
-        if let Some(lane) = self.lanes.get_mut(name) {
-            if position.offset < lane.position.offset {
+        if let Some(track) = self.tracks.get_mut(name) {
+            if position.offset < track.position.offset {
                 // The log may never reach its former end again.
-                (lane.first_end, lane.end) = (None, Offset::MAX);
+                (track.first_end, track.end) = (None, Offset::MAX);
             }
-            lane.move_to(position);
+            track.move_to(position);
             self.wake();
         }
     }
 
-    pub(super) fn lanes(&self) -> &IndexMap<TopicPartition, Lane> {
-        &self.lanes
+    pub(super) fn tracks(&self) -> &IndexMap<TopicPartition, Track> {
+        &self.tracks
     }
 
     /// Of the topic that the reader is tied to, as it was when partitions were last taken up.
@@ -270,7 +270,7 @@ impl Reader {
 
     fn hold(&mut self, count: usize) -> Result<(), Error> {
         let user = &self.caller.identity.principal;
-        self.shared.budgets.hold_partitions(&mut self.lanes_memory, user, count)
+        self.shared.budgets.hold_partitions(&mut self.tracks_memory, user, count)
     }
 
     /// Drops what was fetched or found for these partitions.
@@ -294,7 +294,7 @@ impl Reader {
         let (topic, start) = (topic.clone(), Start::At(Position::at(Offset::ZERO)));
         self.add(added.map(|index| {
             let name = TopicPartition { topic: topic.clone(), partition: PartitionIndex(index) };
-            (name, Lane::new(Some(shape.id), start, max_bytes))
+            (name, Track::new(Some(shape.id), start, max_bytes))
         }))
     }
 
@@ -312,7 +312,7 @@ impl Reader {
 
     /// Whether nothing is left to read or to tell.
     pub(super) fn is_over(&self) -> bool {
-        !self.has_events() && self.lanes.values().all(Lane::is_over)
+        !self.has_events() && self.tracks.values().all(Track::is_over)
     }
 
     pub(super) fn has_records(&self) -> bool {
@@ -367,8 +367,8 @@ impl Reader {
     fn shed(&mut self, is_due: bool, appetite: Appetite) {
         let given_back = self.hands.shed(is_due);
         for (place, name) in given_back.iter().enumerate() {
-            let Some((index, _, lane)) = self.lanes.get_full_mut(name) else { continue };
-            lane.stage = Stage::Behind;
+            let Some((index, _, track)) = self.tracks.get_full_mut(name) else { continue };
+            track.stage = Stage::Behind;
             if place == 0 {
                 // The first has had its turn.
                 self.fetches.turn = index + 1;
@@ -396,18 +396,18 @@ impl Reader {
         let (mut pieces, mut used_bytes, began) = (Vec::new(), 0, Instant::now());
         for _ in 0..self.hands.list.len() {
             let Some(hand) = self.hands.list.front_mut() else { break };
-            let lane = &mut self.lanes[&hand.name];
+            let track = &mut self.tracks[&hand.name];
             let left_bytes = max_bytes - used_bytes;
             let limits = Limits {
-                bytes: left_bytes.min(lane.max_bytes),
+                bytes: left_bytes.min(track.max_bytes),
                 first_bytes: if used_bytes == 0 { lease.bytes() } else { left_bytes },
                 count: records_max.min(records_max_of(&hand.name)),
             };
             let (mut piece, error) = hand.take(limits).await;
-            let has_moved = std::mem::replace(&mut lane.position, hand.position) != hand.position;
-            piece.answer = lane.answer(&hand.name);
+            let has_moved = std::mem::replace(&mut track.position, hand.position) != hand.position;
+            piece.answer = track.answer(&hand.name);
             if has_moved {
-                lane.unread_since = None;
+                track.unread_since = None;
                 used_bytes += piece.bytes.max(RECORD_OVERHEAD_BYTES);
                 records_max -= piece.offsets.len();
                 pieces.push(piece);
@@ -435,9 +435,9 @@ impl Reader {
     /// A match that has to wait for its memory is fetched again. The records that the filter has passed on its way there are not.
     fn cut_passed(&mut self) -> Option<Cut> {
         let hand = self.hands.list.front_mut().filter(|_| self.terms.matcher.is_some())?;
-        let (mut piece, lane) = (hand.passed(), &mut self.lanes[&hand.name]);
-        let has_moved = std::mem::replace(&mut lane.position, hand.position) != hand.position;
-        piece.answer = lane.answer(&hand.name);
+        let (mut piece, track) = (hand.passed(), &mut self.tracks[&hand.name]);
+        let has_moved = std::mem::replace(&mut track.position, hand.position) != hand.position;
+        piece.answer = track.answer(&hand.name);
         has_moved.then(|| Cut { pieces: vec![piece], lease: self.hands.room.outlet.lease(0) })
     }
 
@@ -453,7 +453,7 @@ impl Reader {
     }
 
     fn stop(&mut self, name: &TopicPartition, event: Event) {
-        self.lanes[name].stage = Stage::Stopped;
+        self.tracks[name].stage = Stage::Stopped;
         self.hands.list.retain(|hand| hand.name != *name);
         self.events.push_back(event);
     }

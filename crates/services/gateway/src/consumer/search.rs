@@ -20,7 +20,7 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::Offset;
 use tokio::time::Instant;
 
-use super::reader::{Appetite, Cause, Event, Lane, Reader, Start};
+use super::reader::{Appetite, Cause, Event, Track, Reader, Start};
 use crate::registry::Registry;
 use crate::room::Room;
 use crate::shared::Shared;
@@ -48,7 +48,7 @@ pub(super) async fn search(
     let (Options { time_max, wait_max, terms }, page) = request::check(shared, registry, request, context)?;
     let (outlet, mut reader) = (room.outlet.clone(), Reader::new(shared, &context.caller, room, terms));
     reader.add(page.ranges.iter().map(|(name, range)| {
-        (name.clone(), Lane::new(None, Start::At(Position::at(Offset(range.left.start))), 0))
+        (name.clone(), Track::new(None, Start::At(Position::at(Offset(range.left.start))), 0))
     }))?;
     let account = shared.authorizer.meters().account(&context.caller, context.client_id.as_str());
     let mut search = Search { shared, outlet, account, reader, page };
@@ -67,8 +67,8 @@ impl Search<'_> {
                 self.step(0).await?;
             }
             let (isolation, round_bytes) = (self.reader.terms.isolation, self.round_bytes());
-            for (range, lane) in self.page.ranges.values_mut().zip(self.reader.lanes().values()) {
-                range.take_bounds(lane.log.log_start_offset.0..lane.log.readable_end(isolation).0);
+            for (range, track) in self.page.ranges.values_mut().zip(self.reader.tracks().values()) {
+                range.take_bounds(track.log.log_start_offset.0..track.log.readable_end(isolation).0);
             }
             self.page.limit(|bytes_max| self.outlet.size(bytes_max));
             // Every call makes some progress, however little time it has.

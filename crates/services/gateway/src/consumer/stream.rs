@@ -122,7 +122,7 @@ async fn follow(
             }
             Event::Placed(placed) => {
                 for (name, _) in placed.into_iter().filter(|(_, query)| query.is_some()) {
-                    let answer = reader.lanes()[&name].answer(&name);
+                    let answer = reader.tracks()[&name].answer(&name);
                     unlisted.insert((answer.topic.clone(), answer.partition), answer);
                 }
             }

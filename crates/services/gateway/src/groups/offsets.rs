@@ -40,7 +40,7 @@ pub(crate) const UNFINISHED_NOTE: &str = "thalweg: unfinished";
 
 /// A position to keep.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Position {
+pub(crate) struct GroupOffset {
     pub(crate) offset: i64,
     /// -1: not known.
     pub(crate) leader_epoch: i32,
@@ -52,7 +52,7 @@ pub(crate) struct Position {
 pub(crate) struct TopicIds(pub(crate) BTreeMap<String, TopicId>);
 
 /// The committed position of one partition.
-pub(crate) type Kept = Result<Option<Position>, Error>;
+pub(crate) type Kept = Result<Option<GroupOffset>, Error>;
 
 /// Where a group reads on.
 #[derive(Debug, Default)]
@@ -83,7 +83,7 @@ impl TopicIds {
     }
 }
 
-impl Position {
+impl GroupOffset {
     pub(crate) fn at(offset: i64) -> Self {
         Self { offset, leader_epoch: -1, metadata: String::new() }
     }
@@ -95,7 +95,7 @@ pub(crate) async fn commit(
     group: &str,
     client: ClientRef,
     member: Member,
-    positions: BTreeMap<Name, Position>,
+    positions: BTreeMap<Name, GroupOffset>,
     deadline: Deadline,
 ) -> Result<BTreeMap<Name, Result<(), Error>>, Error> {
     commit_by_id(shared, group, client, member, (positions, &TopicIds::default()), deadline).await
@@ -106,7 +106,7 @@ pub(crate) async fn commit_by_id(
     group: &str,
     client: ClientRef,
     member: Member,
-    (mut positions, ids): (BTreeMap<Name, Position>, &TopicIds),
+    (mut positions, ids): (BTreeMap<Name, GroupOffset>, &TopicIds),
     deadline: Deadline,
 ) -> Result<BTreeMap<Name, Result<(), Error>>, Error> {
     let rights = shared.authorizer.admit(&client.caller)?;
@@ -128,7 +128,7 @@ async fn send_commit(
     group: &str,
     client: ClientRef,
     member: Member,
-    (positions, ids): (BTreeMap<Name, Position>, &TopicIds),
+    (positions, ids): (BTreeMap<Name, GroupOffset>, &TopicIds),
     deadline: Deadline,
 ) -> Result<BTreeMap<Name, Result<(), Error>>, Error> {
     let names: Vec<Name> = positions.keys().cloned().collect();
@@ -167,7 +167,7 @@ async fn send_commit(
 fn commit_request(
     group: &str,
     member: Member,
-    positions: BTreeMap<Name, Position>,
+    positions: BTreeMap<Name, GroupOffset>,
 ) -> OffsetCommitRequest {
     let mut topics: Vec<OffsetCommitRequestTopic> = Vec::new();
     for ((topic, partition), position) in positions {
@@ -254,7 +254,7 @@ pub(crate) async fn starts(
             let what = format!("the committed offset of {}-{}", name.0, name.1);
             let why = (partition.error_code == ErrorCode::UnstableOffsetCommit.code())
                 .then_some("an open transaction may change it");
-            let position = Position {
+            let position = GroupOffset {
                 offset: partition.committed_offset,
                 leader_epoch: partition.committed_leader_epoch,
                 metadata: partition.metadata.map(|text| text.to_string()).unwrap_or_default(),

@@ -14,7 +14,7 @@ use thalweg_types::access::Operation::{Describe, Read};
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, Timestamp};
 
 use super::lag::{Ends, ends};
-use super::offsets::{Member, Position, Starts};
+use super::offsets::{Member, GroupOffset, Starts};
 use super::{describe, offsets, share};
 use crate::convert;
 use crate::convert::Name;
@@ -200,10 +200,10 @@ async fn commit(
     context: &CallContext,
 ) -> Result<Vec<Row>, Error> {
     for chunk in rows.chunks_mut(PARTITIONS_PER_COMMIT) {
-        let positions: BTreeMap<Name, Position> = chunk
+        let positions: BTreeMap<Name, GroupOffset> = chunk
             .iter()
             .filter(|row| row.error.is_none())
-            .map(|row| ((row.topic.clone(), row.partition), Position::at(row.offset)))
+            .map(|row| ((row.topic.clone(), row.partition), GroupOffset::at(row.offset)))
             .collect();
         if positions.is_empty() {
             continue;

@@ -22,7 +22,7 @@ use thalweg_types::{
 
 use super::by_topic;
 use super::describe::{state, what};
-use super::offsets::{Kept, Position};
+use super::offsets::{Kept, GroupOffset};
 use crate::convert::Name;
 use crate::coordinators::{ask, error_of, unexpected};
 use crate::shared::Shared;
@@ -90,7 +90,7 @@ pub(super) async fn progress(
         for partition in topic.partitions {
             let name = (topic.topic_name.to_string(), partition.partition_index);
             progress.unfinished.extend((partition.lag >= 0).then(|| (name.clone(), partition.lag)));
-            progress.starts.insert(name, Ok(Some(Position::at(partition.start_offset))));
+            progress.starts.insert(name, Ok(Some(GroupOffset::at(partition.start_offset))));
         }
     }
     Ok(progress)
@@ -121,7 +121,7 @@ pub(super) async fn add_unread(
                 }
             };
             if let Some(offset) = offset {
-                unread.insert(offset.map(|offset| Some(Position::at(offset))));
+                unread.insert(offset.map(|offset| Some(GroupOffset::at(offset))));
             }
         }
     }
@@ -169,7 +169,7 @@ pub(super) async fn add_share_partitions(
 pub(super) async fn reset(
     shared: &Shared,
     group: &str,
-    positions: BTreeMap<Name, Position>,
+    positions: BTreeMap<Name, GroupOffset>,
     context: &CallContext,
 ) -> Result<BTreeMap<Name, Result<(), Error>>, Error> {
     let (rights, mut results) = (shared.rights(context)?, BTreeMap::new());

@@ -21,7 +21,7 @@ use crate::convert;
 use crate::convert::Name;
 use crate::coordinators::{ask, error_of, shown, unexpected};
 use crate::groups::group_id;
-use crate::groups::offsets::Position;
+use crate::groups::offsets::GroupOffset;
 use crate::producer::token::Token;
 use crate::shared::Shared;
 use crate::transactions::{check_enabled, transactional_id};
@@ -135,7 +135,7 @@ pub(crate) async fn add_offsets(
     Err(transaction_errors::of_write(answer.with_outcome(error), Box::pin(is_fenced)).await)
 }
 
-fn by_topic(positions: BTreeMap<Name, Position>) -> Vec<TxnOffsetCommitRequestTopic> {
+fn by_topic(positions: BTreeMap<Name, GroupOffset>) -> Vec<TxnOffsetCommitRequestTopic> {
     let mut topics = BTreeMap::<String, Vec<_>>::new();
     for ((topic, partition), position) in positions {
         topics.entry(topic).or_default().push(TxnOffsetCommitRequestPartition {

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::hands::{BRIEF_WAIT, Brought};
 use super::in_hand::InHand;
-use super::lane::{Doubt, Lane, Stage};
+use super::track::{Doubt, Track, Stage};
 use super::lookups::Question;
 use super::{Appetite, Event, PAUSE, Reader, Survey, permitted};
 
@@ -116,7 +116,7 @@ impl Reader {
     pub(super) fn start_survey(&mut self) {
         let is_free = self.fetches.survey.is_none();
         let Some(pause) = self.fetches.next_survey.take_if(|_| is_free) else { return };
-        let unseen = self.lanes.iter().filter(|(_, it)| it.first_end.is_none() && it.is_placed());
+        let unseen = self.tracks.iter().filter(|(_, it)| it.first_end.is_none() && it.is_placed());
         let partitions: Vec<_> = unseen.map(|(name, it)| it.asked(name, it.position.offset, 0)).collect();
         let offsets = partitions.iter().map(|it| it.wanted.offset).collect();
         let (max_wait, isolation) = (Duration::ZERO, self.terms.isolation);
@@ -140,7 +140,7 @@ impl Reader {
         }
         let Some((max_bytes, ahead)) = self.hands.plan(&self.terms, appetite.bytes) else { return };
         let Some((places, is_all)) = self.choose(ahead.is_some()) else { return };
-        let (Self { terms, fetches, shared, .. }, lanes) = (&*self, &self.lanes);
+        let (Self { terms, fetches, shared, .. }, tracks) = (&*self, &self.tracks);
         let (min_bytes, max_wait) = match terms.min_bytes.min(max_bytes) {
             _ if !is_all => (1, BRIEF_WAIT),
             // Once the client's wait has passed, the next record is sent at once. Only a missing leader still needs a look at the time.
@@ -150,9 +150,9 @@ impl Reader {
             min_bytes => (min_bytes, terms.max_wait),
         };
         let max_wait = fetches.resting.max_wait(max_wait);
-        let asked = |(name, lane): (_, &Lane)| lane.asked(name, lane.fetched_to, lane.max_bytes.min(max_bytes));
+        let asked = |(name, track): (_, &Track)| track.asked(name, track.fetched_to, track.max_bytes.min(max_bytes));
         let call = FetchCall {
-            partitions: places.into_iter().filter_map(|it| lanes.get_index(it)).map(asked).collect(),
+            partitions: places.into_iter().filter_map(|it| tracks.get_index(it)).map(asked).collect(),
             bounds: Bounds { min_bytes, max_bytes, max_wait, isolation: terms.isolation },
             rack: terms.rack.clone(),
         };
@@ -173,16 +173,16 @@ impl Reader {
         let rested = self.fetches.resting.take_due();
         self.end_rests(rested);
         let (mut places, mut behind_count) = (Vec::new(), 0);
-        let turn = self.fetches.turn % self.lanes.len().max(1);
-        for place in (turn..self.lanes.len()).chain(0..turn) {
-            let lane = &mut self.lanes[place];
+        let turn = self.fetches.turn % self.tracks.len().max(1);
+        for place in (turn..self.tracks.len()).chain(0..turn) {
+            let track = &mut self.tracks[place];
             if !is_ahead {
-                lane.fetched_to = lane.position.offset;
+                track.fetched_to = track.position.offset;
             }
-            let is_awake = matches!(lane.stage, Stage::Behind | Stage::AtEnd);
-            if is_awake && !lane.is_paused && lane.fetched_to < lane.end {
+            let is_awake = matches!(track.stage, Stage::Behind | Stage::AtEnd);
+            if is_awake && !track.is_paused && track.fetched_to < track.end {
                 places.push(place);
-                behind_count += usize::from(lane.stage == Stage::Behind);
+                behind_count += usize::from(track.stage == Stage::Behind);
             }
         }
         if is_ahead && behind_count == 0 {
@@ -201,7 +201,7 @@ impl Reader {
                 self.fetches.ends_seen_at = Some(Instant::now());
             }
             let mut behind = 0..WIDTH_MIN.max(2 * self.fetches.served_count);
-            places.retain(|place| match self.lanes[*place].stage {
+            places.retain(|place| match self.tracks[*place].stage {
                 Stage::Behind => behind.next().is_some(),
                 _ => has_ends,
             });
@@ -213,8 +213,8 @@ impl Reader {
     /// Returns whether there was any.
     fn end_rests(&mut self, names: Vec<TopicPartition>) -> bool {
         for name in &names {
-            if let Some(lane) = self.lanes.get_mut(name).filter(|it| it.stage == Stage::Resting) {
-                lane.stage = Stage::AtEnd;
+            if let Some(track) = self.tracks.get_mut(name).filter(|it| it.stage == Stage::Resting) {
+                track.stage = Stage::AtEnd;
             }
         }
         !names.is_empty()
@@ -233,32 +233,32 @@ impl Reader {
         }
         let Some((Some(brought), offsets)) = take_answer(&mut self.fetches.fetch) else { return Ok(()) };
         let fetched = self.hands.accept(brought)?;
-        self.lanes.values_mut().for_each(|lane| lane.fetched_to = lane.position.offset);
+        self.tracks.values_mut().for_each(|track| track.fetched_to = track.position.offset);
         self.fetches.resting.note(&fetched, if self.terms.is_stream { self.terms.min_bytes } else { 0 });
         let matching = self.terms.matcher.as_ref().map(|matcher| matcher.matching());
         let (mut passed_over, mut last_served, mut is_behind, mut has_errors) = (None, None, false, false);
         for (one, offset) in fetched.into_iter().zip(offsets) {
             has_errors |= one.result.is_err();
             let Some((place, log)) = self.judge(&one, offset, false) else { continue };
-            let Some((name, lane)) = self.lanes.get_index_mut(place) else { continue };
-            lane.fetched_to = log.end_offset().unwrap_or(offset);
-            let has_more = lane.fetched_to < log.readable_end(self.terms.isolation);
-            lane.stage = if has_more { Stage::Behind } else { Stage::AtEnd };
+            let Some((name, track)) = self.tracks.get_index_mut(place) else { continue };
+            track.fetched_to = log.end_offset().unwrap_or(offset);
+            let has_more = track.fetched_to < log.readable_end(self.terms.isolation);
+            track.stage = if has_more { Stage::Behind } else { Stage::AtEnd };
             // After an unclean election, the log may never again reach the end that it had.
-            if !has_more && lane.first_end.take_if(|end| *end > log.high_watermark).is_some() {
+            if !has_more && track.first_end.take_if(|end| *end > log.high_watermark).is_some() {
                 self.fetches.next_survey.get_or_insert(2 * PAUSE);
             }
-            if lane.is_paused {
+            if track.is_paused {
                 continue;
             }
             if !log.batches.is_empty() {
                 (last_served, is_behind) = (Some(place), is_behind || has_more);
-                let hand = InHand::new(name.clone(), lane, one, self.terms.form, matching.as_ref());
+                let hand = InHand::new(name.clone(), track, one, self.terms.form, matching.as_ref());
                 self.hands.list.push_back(hand);
             } else if has_more {
                 passed_over = passed_over.or(Some(place));
             } else if self.fetches.resting.add(name.clone(), &one).is_ok() {
-                lane.stage = Stage::Resting;
+                track.stage = Stage::Resting;
             }
         }
         self.hands.note(is_behind);
@@ -281,18 +281,18 @@ impl Reader {
         let Some((place, log)) = self.judge(&one, offset, follows) else {
             // A partition that is looked up or has stopped is surveyed when it goes on.
             let name = TopicPartition { topic: one.topic.clone(), partition: one.partition };
-            if self.lanes.get(&name).is_some_and(Lane::is_placed) {
+            if self.tracks.get(&name).is_some_and(Track::is_placed) {
                 self.fetches.next_survey.get_or_insert(2 * PAUSE);
             }
             return;
         };
-        let (lane, end) = (&mut self.lanes[place], log.readable_end(self.terms.isolation));
-        lane.first_end = Some(end);
+        let (track, end) = (&mut self.tracks[place], log.readable_end(self.terms.isolation));
+        track.first_end = Some(end);
         if !follows {
-            lane.end = lane.end.min(end);
+            track.end = track.end.min(end);
         }
-        if lane.stage == Stage::AtEnd && lane.fetched_to < end {
-            lane.stage = Stage::Behind;
+        if track.stage == Stage::AtEnd && track.fetched_to < end {
+            track.stage = Stage::Behind;
         }
     }
 
@@ -304,21 +304,21 @@ impl Reader {
         is_thorough: bool,
     ) -> Option<(usize, &'a Fetched)> {
         let name = TopicPartition { topic: one.topic.clone(), partition: one.partition };
-        let place = self.lanes.get_index_of(&name).filter(|it| self.lanes[*it].is_placed())?;
+        let place = self.tracks.get_index_of(&name).filter(|it| self.tracks[*it].is_placed())?;
         let result = self.of_own_topic(&name, one.result.as_ref().map_err(Error::clone));
-        let (terms, lane) = (&self.terms, &mut self.lanes[place]);
-        let has_moved = lane.position.offset != offset;
+        let (terms, track) = (&self.terms, &mut self.tracks[place]);
+        let has_moved = track.position.offset != offset;
         let doubt = match result {
             // The ends of the log are still news.
-            Ok(log) if has_moved && log.batches.is_empty() && lane.first_end.is_none() && terms.survey != Survey::None => {
+            Ok(log) if has_moved && log.batches.is_empty() && track.first_end.is_none() && terms.survey != Survey::None => {
                 return Some((place, log));
             }
             _ if has_moved => return None,
-            Ok(log) => match lane.doubt(log, is_thorough) {
+            Ok(log) => match track.doubt(log, is_thorough) {
                 Some(doubt) => doubt,
                 None => {
-                    lane.note(log, terms.isolation);
-                    (lane.log, lane.leaderless_since) = (log.offsets(), None);
+                    track.note(log, terms.isolation);
+                    (track.log, track.leaderless_since) = (log.offsets(), None);
                     return Some((place, log));
                 }
             },
@@ -327,7 +327,7 @@ impl Reader {
                 Doubt::Question(Question::Outside)
             }
             Err(error) => {
-                lane.stage = Stage::AtEnd;
+                track.stage = Stage::AtEnd;
                 if !self.may_pass(&name, &error) {
                     self.stop(&name, Event::Failed(name.clone(), error));
                 }
@@ -338,7 +338,7 @@ impl Reader {
             Doubt::Gap(gap) => self.stop(&name, Event::Gap(name.clone(), gap)),
             Doubt::Question(question) => {
                 self.hands.list.retain(|hand| hand.name != name);
-                self.lookups.ask(&name, lane, question);
+                self.lookups.ask(&name, track, question);
             }
         }
         None
@@ -351,7 +351,7 @@ impl Reader {
         result: Result<T, Error>,
     ) -> Result<T, Error> {
         let id = self.shared.feed.with_image(|image| Some(image.topic(name.topic.as_str())?.id));
-        let known = &mut self.lanes[name].topic_id;
+        let known = &mut self.tracks[name].topic_id;
         *known = known.or(id);
         let is_refused = result.as_ref().is_err_and(|it| it.code == ErrorCode::TopicAuthorizationFailed);
         if id.is_none() || id == *known || is_refused {
@@ -364,16 +364,16 @@ impl Reader {
 
     /// Whether the error is about a leader that has not been missing for too long. The reader then goes on as if there were no records.
     pub(super) fn may_pass(&mut self, name: &TopicPartition, error: &Error) -> bool {
-        let lane = &mut self.lanes[name];
+        let track = &mut self.tracks[name];
         // A broker says the same of a deleted topic as of one that it has not heard of yet.
         let exists = || {
             self.shared.feed.with_image(|image| {
-                let topic = image.topic(name.topic.as_str()).filter(|it| Some(it.id) == lane.topic_id);
+                let topic = image.topic(name.topic.as_str()).filter(|it| Some(it.id) == track.topic_id);
                 topic.is_some_and(|it| it.partitions.contains_key(&name.partition))
             })
         };
-        let is_early = || awaits_leader(error) && lane.reader_epoch == LeaderEpoch::NONE && exists();
+        let is_early = || awaits_leader(error) && track.reader_epoch == LeaderEpoch::NONE && exists();
         (is_about_leader(error) || is_early())
-            && lane.leaderless_since.get_or_insert_with(Instant::now).elapsed() < self.terms.leader_wait_max
+            && track.leaderless_since.get_or_insert_with(Instant::now).elapsed() < self.terms.leader_wait_max
     }
 }

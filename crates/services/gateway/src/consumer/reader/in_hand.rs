@@ -7,7 +7,7 @@ use thalweg_routes::{BrokerPort, Fetched, FetchedPartition, Position};
 use thalweg_rpc::Error;
 use thalweg_types::TopicPartition;
 
-use super::lane::Lane;
+use super::track::Track;
 use crate::convert::Name;
 use crate::decode::{self, Form, Hidden, Limits, Matching, Scanned, Transcoded, Transcoder};
 
@@ -51,7 +51,7 @@ impl Piece {
 impl InHand {
     pub(super) fn new(
         name: TopicPartition,
-        lane: &Lane,
+        track: &Track,
         whole: FetchedPartition,
         form: Form,
         matching: Option<&Matching>,
@@ -60,14 +60,14 @@ impl InHand {
         let hidden = Hidden::new(std::mem::take(&mut fetched.aborted));
         let left = match form {
             Form::Records => {
-                let mut transcoder = Transcoder::new(fetched.batches, hidden, name.partition, lane.position.offset);
-                (transcoder.end_offset, transcoder.epoch) = (lane.end, lane.position.epoch);
+                let mut transcoder = Transcoder::new(fetched.batches, hidden, name.partition, track.position.offset);
+                (transcoder.end_offset, transcoder.epoch) = (track.end, track.position.epoch);
                 transcoder.matching = matching.map(|it| it.of_topic(name.topic.as_str()));
                 Left::Records(Box::new(transcoder))
             }
             Form::Batches | Form::BatchesAndMarkers => Left::Batches(form, fetched, hidden),
         };
-        Self { name, position: lane.position, left, whole }
+        Self { name, position: track.position, left, whole }
     }
 
     /// The memory that it keeps alive.

@@ -16,7 +16,7 @@ use thalweg_types::{Caller, ErrorCode, IsolationLevel, LeaderEpoch, Offset, Topi
 use tokio::time::{Instant, sleep};
 
 use super::gap::{Cause, Gap};
-use super::lane::{Lane, Stage};
+use super::track::{Track, Stage};
 use super::{Event, PAUSE, Reader, permitted};
 use crate::shared::Shared;
 
@@ -73,12 +73,12 @@ impl Lookups {
         Self { logs, waiting: VecDeque::new(), running: FuturesUnordered::new(), asked_count: 0 }
     }
 
-    pub(super) fn ask(&mut self, name: &TopicPartition, lane: &mut Lane, question: Question) {
+    pub(super) fn ask(&mut self, name: &TopicPartition, track: &mut Track, question: Question) {
         self.asked_count += 1;
-        let (name, number, position) = (name.clone(), self.asked_count, lane.position);
-        lane.stage = Stage::Asking(number);
+        let (name, number, position) = (name.clone(), self.asked_count, track.position);
+        track.stage = Stage::Asking(number);
         // The wait for a leader begins with the question, because the brokers' port waits too.
-        lane.leaderless_since.get_or_insert_with(Instant::now);
+        track.leaderless_since.get_or_insert_with(Instant::now);
         self.waiting.push_back(Asked { name, number, question, position, is_repeated: false });
     }
 
@@ -108,7 +108,7 @@ impl Reader {
             self.tell_seen();
         }
         let name = &asked.name;
-        if self.lanes.get(name).is_none_or(|lane| lane.stage != Stage::Asking(asked.number)) {
+        if self.tracks.get(name).is_none_or(|track| track.stage != Stage::Asking(asked.number)) {
             return;
         }
         let found = match self.of_own_topic(name, found) {
@@ -118,28 +118,28 @@ impl Reader {
             }
             Err(error) => return self.stop(name, Event::Failed(name.clone(), error)),
         };
-        let lane = &mut self.lanes[name];
-        lane.leaderless_since = None;
+        let track = &mut self.tracks[name];
+        track.leaderless_since = None;
         let start = match (found, asked.question) {
             (Found::Start(offset), Question::Start(query)) => Some((offset, query)),
-            (Found::Gap(gap), _) if gap.cause == Cause::Deleted && lane.is_unread() => {
+            (Found::Gap(gap), _) if gap.cause == Cause::Deleted && track.is_unread() => {
                 Some((gap.resume.offset, OffsetQuery::Earliest))
             }
             (Found::Gap(gap), _) => return self.stop(name, Event::Gap(name.clone(), gap)),
             (_, Question::Continues(epoch)) => {
-                (lane.checked_epoch, lane.stage) = (epoch, Stage::Behind);
+                (track.checked_epoch, track.stage) = (epoch, Stage::Behind);
                 None
             }
             // The leader has the offset by now.
             _ => {
-                lane.stage = Stage::Behind;
+                track.stage = Stage::Behind;
                 self.fetches.pause(PAUSE);
                 None
             }
         };
         if let Some((offset, query)) = start {
-            lane.move_to(Position::at(offset));
-            lane.unread_since = (query == OffsetQuery::Earliest).then(Instant::now);
+            track.move_to(Position::at(offset));
+            track.unread_since = (query == OffsetQuery::Earliest).then(Instant::now);
             self.placed.push((name.clone(), Some(query)));
         }
         if !self.lookups.is_empty() {

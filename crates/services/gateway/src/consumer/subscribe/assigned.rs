@@ -12,7 +12,7 @@ use thalweg_types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 use super::options::{Options, Reset};
-use crate::consumer::reader::{Lane, Start};
+use crate::consumer::reader::{Track, Start};
 use crate::convert;
 use crate::convert::Name;
 use crate::groups::offsets::{self, Starts, TopicIds};
@@ -47,18 +47,18 @@ impl Assigned {
     }
 
     /// Waits for the next partitions to read. Never resolves while none waits. The future may be dropped.
-    pub(super) async fn next(&mut self) -> Result<Vec<(TopicPartition, Lane)>, Error> {
+    pub(super) async fn next(&mut self) -> Result<Vec<(TopicPartition, Track)>, Error> {
         while !self.waiting.is_empty() {
             let asking = self.asking.take().unwrap_or_else(|| self.ask());
             let answer = self.asking.insert(asking).await;
             (self.asking, self.pause) = (None, PAUSE);
-            let lanes = match answer {
+            let tracks = match answer {
                 Ok((starts, ids)) => self.take(starts, &ids)?,
                 Err(error) if passes(&error) => continue,
                 Err(error) => return Err(error),
             };
-            if !lanes.is_empty() {
-                return Ok(lanes);
+            if !tracks.is_empty() {
+                return Ok(tracks);
             }
         }
         std::future::pending().await
@@ -85,8 +85,8 @@ impl Assigned {
         .boxed()
     }
 
-    fn take(&mut self, Starts { kept, added }: Starts, ids: &TopicIds) -> Result<Vec<(TopicPartition, Lane)>, Error> {
-        let mut lanes = Vec::new();
+    fn take(&mut self, Starts { kept, added }: Starts, ids: &TopicIds) -> Result<Vec<(TopicPartition, Track)>, Error> {
+        let mut tracks = Vec::new();
         for (name, kept) in kept.into_iter().filter(|(_, kept)| !kept.as_ref().is_err_and(passes)) {
             let Some(reset) = self.waiting.remove(&name) else { continue };
             let start = match (kept?, reset) {
@@ -98,11 +98,11 @@ impl Assigned {
                 (None, Reset::Earliest | Reset::Latest) => Start::Query(OffsetQuery::Earliest),
                 (None, Reset::Refuse) => return Err(self.options.refusal(format_args!("{}-{}", name.0, name.1))),
             };
-            let lane = Lane::new(ids.0.get(&name.0).copied(), start, usize::MAX);
+            let track = Track::new(ids.0.get(&name.0).copied(), start, usize::MAX);
             let (topic, partition) = (convert::topic_name(&name.0)?, convert::partition(name.1)?);
-            lanes.push((TopicPartition { topic, partition }, lane));
+            tracks.push((TopicPartition { topic, partition }, track));
         }
-        Ok(lanes)
+        Ok(tracks)
     }
 }
 

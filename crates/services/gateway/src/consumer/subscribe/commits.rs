@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::options::Options;
 use super::slots::Slots;
 use crate::convert::Name;
-use crate::groups::offsets::{self, Member, Position, TopicIds};
+use crate::groups::offsets::{self, Member, GroupOffset, TopicIds};
 use crate::shared::Shared;
 
 const COMMIT_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -23,7 +23,7 @@ pub(super) type Results = BTreeMap<Name, Result<(), Error>>;
 /// A stream has at most one, so that an older offset cannot overtake a newer one.
 pub(super) struct Commit {
     /// A partition that gets a new position meanwhile is removed, because the result says nothing about that.
-    pub(super) positions: BTreeMap<Name, Position>,
+    pub(super) positions: BTreeMap<Name, GroupOffset>,
     /// How many of the client's requests to commit it answers.
     pub(super) asked_count: usize,
     /// The number of the revocation that has waited for it.
@@ -37,7 +37,7 @@ impl Commit {
         shared: Arc<Shared>,
         options: Arc<Options>,
         member: Member,
-        (positions, ids): (BTreeMap<Name, Position>, TopicIds),
+        (positions, ids): (BTreeMap<Name, GroupOffset>, TopicIds),
     ) -> Self {
         let asked = positions.clone();
         let results = Box::pin(async move {

@@ -158,7 +158,7 @@ impl Session {
                         self.tell_member()?;
                     }
                 },
-                lanes = self.assigned.next() => self.reader.add(lanes?.into_iter())?,
+                tracks = self.assigned.next() => self.reader.add(tracks?.into_iter())?,
                 results = or_never(self.commit.as_mut().map(|commit| &mut commit.results)) => {
                     self.end_commit(results)?;
                 }

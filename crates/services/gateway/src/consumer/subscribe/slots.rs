@@ -17,7 +17,7 @@ use thalweg_types::Offset;
 
 use super::unfinished::Unfinished;
 use crate::convert::Name;
-use crate::groups::offsets::{Position, UNFINISHED_NOTE};
+use crate::groups::offsets::{GroupOffset, UNFINISHED_NOTE};
 use by_record::Style;
 
 /// One partition.
@@ -112,9 +112,9 @@ impl Slot {
         self.stuck == Some(self.acknowledged)
     }
 
-    fn position(&self) -> Position {
+    fn position(&self) -> GroupOffset {
         let note = if self.is_stuck() { UNFINISHED_NOTE } else { "" };
-        Position { metadata: note.to_owned(), ..Position::at(self.acknowledged) }
+        GroupOffset { metadata: note.to_owned(), ..GroupOffset::at(self.acknowledged) }
     }
 
     fn settle(&mut self) {
@@ -265,7 +265,7 @@ impl Slots {
     }
 
     /// The acknowledged positions that are not committed yet.
-    pub(super) fn to_commit(&self) -> BTreeMap<Name, Position> {
+    pub(super) fn to_commit(&self) -> BTreeMap<Name, GroupOffset> {
         let is_new = |slot: &Slot| {
             slot.committed != Some(slot.acknowledged) || slot.is_noted != slot.is_stuck()
         };
@@ -279,12 +279,12 @@ impl Slots {
     }
 
     /// The starting positions that must be committed before they are read from.
-    pub(super) fn held_up(&self) -> BTreeMap<Name, Position> {
+    pub(super) fn held_up(&self) -> BTreeMap<Name, GroupOffset> {
         let held = self.slots.iter().filter(|(_, slot)| slot.committed.is_none());
-        held.map(|(name, slot)| (name.clone(), Position::at(slot.acknowledged))).collect()
+        held.map(|(name, slot)| (name.clone(), GroupOffset::at(slot.acknowledged))).collect()
     }
 
-    pub(super) fn committed(&mut self, name: &Name, position: &Position) {
+    pub(super) fn committed(&mut self, name: &Name, position: &GroupOffset) {
         if let Some(slot) = self.slots.get_mut(name) {
             slot.committed = Some(position.offset);
             slot.is_noted = position.metadata == UNFINISHED_NOTE;
@@ -317,8 +317,8 @@ mod tests {
         slots.sent(&name(0), Some(15), Offset(15));
         assert_eq!(slots.to_commit(), BTreeMap::new());
         slots.acknowledge(&name(0), 12).unwrap();
-        assert_eq!(slots.to_commit(), BTreeMap::from([(name(0), Position::at(12))]));
-        slots.committed(&name(0), &Position::at(12));
+        assert_eq!(slots.to_commit(), BTreeMap::from([(name(0), GroupOffset::at(12))]));
+        slots.committed(&name(0), &GroupOffset::at(12));
         assert_eq!(slots.to_commit(), BTreeMap::new());
         assert!(slots.is_waiting());
     }
@@ -329,7 +329,7 @@ mod tests {
         slots.sent(&name(0), Some(15), Offset(15));
         slots.acknowledge(&name(0), 14).unwrap();
         slots.acknowledge(&name(0), 11).unwrap();
-        assert_eq!(slots.to_commit(), BTreeMap::from([(name(0), Position::at(14))]));
+        assert_eq!(slots.to_commit(), BTreeMap::from([(name(0), GroupOffset::at(14))]));
         assert!(slots.acknowledge(&name(0), 16).is_err());
         assert_eq!(slots.acknowledge(&name(9), 1_000), Ok(()), "not assigned any more");
     }
@@ -351,11 +351,11 @@ mod tests {
         assert!(slots.place(&name(2), 30, true));
         assert!(!slots.place(&name(0), 40, true), "it had a position before");
         assert_eq!(readable(&slots), [1]);
-        let ends = [(name(0), Position::at(40)), (name(2), Position::at(30))];
+        let ends = [(name(0), GroupOffset::at(40)), (name(2), GroupOffset::at(30))];
         assert_eq!(slots.to_commit(), BTreeMap::from(ends));
         assert!(slots.is_held_up());
-        slots.committed(&name(0), &Position::at(40));
-        slots.committed(&name(2), &Position::at(30));
+        slots.committed(&name(0), &GroupOffset::at(40));
+        slots.committed(&name(2), &GroupOffset::at(30));
         assert!(!slots.is_held_up());
         assert!(slots.wanted(&name(0)) == Some(Offset(40)) && slots.wanted(&name(2)) == Some(Offset(30)));
     }
@@ -378,7 +378,7 @@ mod tests {
         slots.seek(&name(0), 3);
         assert_eq!(slots.wanted(&name(0)), Some(Offset(3)));
         assert!(!slots.is_waiting());
-        assert_eq!(slots.to_commit(), BTreeMap::from([(name(0), Position::at(3))]));
+        assert_eq!(slots.to_commit(), BTreeMap::from([(name(0), GroupOffset::at(3))]));
     }
 
     #[test]
@@ -392,7 +392,7 @@ mod tests {
             assert_eq!((slots.wanted(&name(0)), slots.to_commit()), (Some(Offset(offset)), BTreeMap::new()));
             let before = [10, 12, 13, 15].into_iter().filter(|it| *it < offset);
             slots.finish(before.map(|it| (name(0), it)).collect()).unwrap();
-            assert_eq!(slots.to_commit(), BTreeMap::from([(name(0), Position::at(offset))]));
+            assert_eq!(slots.to_commit(), BTreeMap::from([(name(0), GroupOffset::at(offset))]));
         }
     }
 
@@ -413,12 +413,12 @@ mod tests {
     fn what_holds_no_record_is_acknowledged_with_the_record_before_it() {
         let mut slots = slots();
         slots.sent(&name(0), None, Offset(12));
-        assert_eq!(slots.to_commit(), BTreeMap::from([(name(0), Position::at(12))]));
+        assert_eq!(slots.to_commit(), BTreeMap::from([(name(0), GroupOffset::at(12))]));
         slots.sent(&name(0), Some(14), Offset(18));
         slots.acknowledge(&name(0), 13).unwrap();
         assert!(slots.is_waiting());
         slots.acknowledge(&name(0), 14).unwrap();
-        assert_eq!(slots.to_commit(), BTreeMap::from([(name(0), Position::at(18))]));
+        assert_eq!(slots.to_commit(), BTreeMap::from([(name(0), GroupOffset::at(18))]));
         assert!(!slots.is_waiting());
     }
 }

@@ -115,8 +115,8 @@ impl Session {
         };
         let (image, mut ids) = (self.shared.feed.image(), TopicIds::default());
         positions.retain(|name, position| {
-            let Some((id, lane)) = self.lane(name).and_then(|lane| Some((lane.topic_id?, lane))) else { return false };
-            position.leader_epoch = lane.position.epoch.0;
+            let Some((id, track)) = self.track(name).and_then(|track| Some((track.topic_id?, track))) else { return false };
+            position.leader_epoch = track.position.epoch.0;
             // The offsets of a deleted topic are gone with it.
             let is_current = image.topic(&name.0).is_some_and(|topic| topic.id == id);
             ids.0.extend(is_current.then(|| (name.0.clone(), id)));

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::Session;
 use crate::consumer::messages::subscribed;
-use crate::consumer::reader::{Cause, Cut, Event, Gap, Lane};
+use crate::consumer::reader::{Cause, Cut, Event, Gap, Track};
 use crate::consumer::subscribe::Messages;
 use crate::consumer::subscribe::options::Reset;
 use crate::convert::Name;
@@ -26,9 +26,9 @@ pub(super) enum Detour {
 
 impl Session {
     /// `None` while the partition has no position that belongs to its slot.
-    pub(super) fn lane(&self, name: &Name) -> Option<&Lane> {
-        let lane = self.reader.lanes().get(&partition_of(name)?);
-        lane.filter(|_| self.detours.get(name) != Some(&Detour::Starting))
+    pub(super) fn track(&self, name: &Name) -> Option<&Track> {
+        let track = self.reader.tracks().get(&partition_of(name)?);
+        track.filter(|_| self.detours.get(name) != Some(&Detour::Starting))
     }
 
     pub(super) fn drop_partitions(&mut self, is_meant: impl Fn(&Name) -> bool) {
@@ -91,7 +91,7 @@ impl Session {
         let mut positions = Vec::new();
         for (partition, query) in placed {
             let (name, is_end) = (name_of(&partition), query == Some(OffsetQuery::Latest));
-            let offset = self.reader.lanes()[&partition].position.offset.0;
+            let offset = self.reader.tracks()[&partition].position.offset.0;
             if let Some(commit) = &mut self.commit {
                 commit.positions.remove(&name);
             }

@@ -22,7 +22,7 @@ pub(in crate::consumer) enum Start {
 }
 
 #[derive(Debug)]
-pub(in crate::consumer) struct Lane {
+pub(in crate::consumer) struct Track {
     /// `None` while there is no topic of its name.
     pub(in crate::consumer) topic_id: Option<TopicId>,
     /// Its offset is negative until the start has been found.
@@ -68,7 +68,7 @@ pub(super) enum Doubt {
     Gap(Gap),
 }
 
-impl Lane {
+impl Track {
     /// Without an id, it is of the topic that has its name when it is added.
     pub(in crate::consumer) fn new(topic_id: Option<TopicId>, start: Start, max_bytes: usize) -> Self {
         let position = if let Start::At(it) = start { it } else { Position::at(Offset::NONE) };
