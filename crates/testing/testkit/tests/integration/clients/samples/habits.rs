@@ -11,7 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, SecureServer};
-use thalweg_testkit::{Running, finish, sample_program, wait_repeatable, wait_until};
+use thalweg_testkit::{Rate, Running, assert_in_time, finish, sample_program, wait_repeatable, wait_until};
 
 use super::LANGUAGES;
 
@@ -19,6 +19,9 @@ const TEST: &str = "samples' habits";
 
 /// Each job outlasts the queue's lock of two seconds.
 const SLOW_SECONDS: &str = "2.5";
+
+/// The manual says 15 s. Only `make soak`, which has the optimised server, checks this.
+const SILENCE_MAX: Duration = Duration::from_secs(25);
 
 /// One language's programs, and names of its own on a server that all share.
 struct Stage<'a> {
@@ -97,6 +100,8 @@ fn every_sample_goes_on_when_its_connection_goes_silent() {
                 wait_until("a record is written", || stage.stored(topic).len() == count);
             }
             println!("{} had {value:?} after {:.1?}", stage.language, began.elapsed());
+            let is_short = count == 1 || began.elapsed() < SILENCE_MAX;
+            assert_in_time!(is_short || Rate::for_program() == Rate::Tenth, "{:?}", began.elapsed());
             relay.silences.fetch_add(1, Ordering::Relaxed);
         }
     });
