@@ -118,7 +118,10 @@ impl Cursor {
     /// Fails if the topic lacks one of the partitions that a reader has named.
     pub fn check_named(name: &str, topic: TopicShape, named: &BTreeSet<i32>) -> Result<(), Error> {
         let count = topic.partition_count;
-        named.iter().find(|it| !(0..count).contains(*it)).map_or(Ok(()), |it| Err(absent(name, it, count)))
+        named
+            .iter()
+            .find(|it| !(0..count).contains(*it))
+            .map_or(Ok(()), |it| Err(absent(name, it, count)))
     }
 
     /// Moves past one record.
@@ -126,7 +129,7 @@ impl Cursor {
         if partition >= self.positions.len() {
             self.positions.resize(partition + 1, Some(Position::at(Offset::ZERO)));
         }
-        let position = self.positions[partition].get_or_insert(Position::at(offset));
+        let position = self.positions[partition].get_or_insert_with(|| Position::at(offset));
         (position.offset, position.epoch) = (Offset(offset.0.saturating_add(1)), epoch);
     }
 
@@ -158,8 +161,11 @@ impl fmt::Display for Cursor {
         let mut bytes = self.topic_id.0.as_bytes().to_vec();
         let lists: [fn(&Position) -> i64; 3] =
             [|it| it.offset.0, |it| it.epoch.0.into(), |it| it.erased_to.0];
-        let list = |of: fn(&Position) -> i64| self.positions.iter().map(move |it| it.as_ref().map_or(-1, of));
-        let (numbers, mut before): (Vec<_>, _) = (lists.into_iter().flat_map(list).collect(), BEFORE_FIRST);
+        let list = |of: fn(&Position) -> i64| {
+            self.positions.iter().map(move |it| it.as_ref().map_or(-1, of))
+        };
+        let (numbers, mut before): (Vec<_>, _) =
+            (lists.into_iter().flat_map(list).collect(), BEFORE_FIRST);
         for run in numbers.chunk_by(i64::eq) {
             let difference = run[0].wrapping_sub(std::mem::replace(&mut before, run[0]));
             encode_varint(((difference << 1) ^ (difference >> 63)).cast_unsigned(), &mut bytes);
@@ -210,7 +216,7 @@ fn runs(mut lists: &[u8]) -> impl Iterator<Item = Option<(i64, usize)>> {
         let zigzag = decode_varint(rest).ok()?;
         let count = if zigzag == 0 { decode_varint(rest).ok()? } else { 1 };
         number = number.wrapping_add((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed());
-        Some((number, count.try_into().ok()?)).filter(|_| number >= -1)
+        (number >= -1).then_some((number, count.try_into().ok()?))
     };
     std::iter::from_fn(move || (!lists.is_empty()).then(|| read(&mut lists)))
 }
@@ -228,7 +234,11 @@ fn expand(lists: &[u8], count: usize) -> Vec<Option<Position>> {
         let [offset, epoch, erased_to] =
             [0, 1, 2].map(|list| numbers.get(list * count + partition).copied().unwrap_or(-1));
         let epoch = epoch.try_into().map_or(LeaderEpoch::NONE, LeaderEpoch);
-        (offset >= 0).then_some(Position { offset: Offset(offset), epoch, erased_to: Offset(erased_to) })
+        (offset >= 0).then_some(Position {
+            offset: Offset(offset),
+            epoch,
+            erased_to: Offset(erased_to),
+        })
     };
     (0..count).map(position).collect()
 }
@@ -252,11 +262,18 @@ mod tests {
     use super::*;
 
     fn cursor(positions: impl IntoIterator<Item = Option<Position>>) -> Cursor {
-        Cursor { topic_id: TopicId(Uuid::from_bytes([7; 16])), positions: Vec::from_iter(positions) }
+        Cursor {
+            topic_id: TopicId(Uuid::from_bytes([7; 16])),
+            positions: Vec::from_iter(positions),
+        }
     }
 
     fn at(offset: i64, epoch: i32, erased_to: i64) -> Option<Position> {
-        Some(Position { offset: Offset(offset), epoch: LeaderEpoch(epoch), erased_to: Offset(erased_to) })
+        Some(Position {
+            offset: Offset(offset),
+            epoch: LeaderEpoch(epoch),
+            erased_to: Offset(erased_to),
+        })
     }
 
     #[test]

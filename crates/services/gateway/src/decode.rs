@@ -17,8 +17,8 @@ use thalweg_types::{CompressionType, LeaderEpoch, Offset};
 
 use crate::convert;
 
-pub(crate) use thalweg_client_core::Hidden;
 pub(crate) use matching::{Matching, SLICE_TIME, Scanned};
+pub(crate) use thalweg_client_core::Hidden;
 pub(crate) use transcode::{Limits, Transcoded, Transcoder};
 
 /// The size of a record without its key, value and headers: tags, lengths and numbers, rounded up.
@@ -115,7 +115,8 @@ fn as_batches(
     for bytes in batches.iter().filter(|bytes| !bytes.is_empty()) {
         for batch in Batches::new(bytes) {
             let (header, _) = batch?;
-            (decoded.next_offset, decoded.last_epoch) = (Some(header.next_offset()), Some(header.leader_epoch));
+            (decoded.next_offset, decoded.last_epoch) =
+                (Some(header.next_offset()), Some(header.leader_epoch));
             if is_hidden(&header) {
                 has_hidden = true;
             } else {

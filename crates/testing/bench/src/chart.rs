@@ -30,7 +30,7 @@ const SHOWN: [(&str, &[[&str; 3]]); 5] = [
         ["gRPC, 256 callers", "records/s", "Writing, 256 callers"],
         ["gRPC, 500 records a call", "records/s", "Writing, 500 records a call"],
         ["gRPC, backlog", "records/s", "Reading a backlog"],
-        ["gRPC, backlog", "CPU s per million", "Low CPU use for that reading"],
+        ["Subscribe, backlog", "CPU s per million", "Low CPU use for a group's reading"],
     ]),
     ("Three replicas on volumes of 125 MB/s", &[
         ["volumes, brokers, 500 records a call", "records/s", "Writing at the brokers"],

@@ -154,7 +154,7 @@ fn encode_topic() -> Bytes {
 
 fn decode_topic(reader: &mut Reader, version: i16) -> Result<(), DecodeError> {
     begin(reader, Kind::ShareTopic, version)?;
-    Ok(reader.no_tagged()?)
+    reader.no_tagged()
 }
 
 impl ShareMember {

@@ -73,7 +73,9 @@ pub(crate) async fn open(call: Call<'_>, topic: &str) -> Result<Response, Proble
     let mut from = Start::of(&mut query)?;
     if let Some(id) = call.heed.header(LAST_ID_HEADER).filter(|id| !id.is_empty()) {
         if !Cursor::is_one(id) {
-            return Err(Problem::input("Last-Event-ID is neither an id of this stream, nor a list such as 0:17,1:5"));
+            return Err(Problem::input(
+                "Last-Event-ID is neither an id of this stream, nor a list such as 0:17,1:5",
+            ));
         }
         from = Start::Cursor(id.to_owned());
     }

@@ -64,8 +64,17 @@ pub(crate) async fn page(call: Call<'_>, topic: &str) -> Result<Response, Proble
         let share = (RESPONSE_BYTES / reading.partition_count.max(1)).max(PARTITION_BYTES_MIN);
         reading.request.partition_max_bytes = u32::try_from(share).unwrap_or_default();
     }
-    let (out, separator): (_, &[u8]) = if is_lines { (Vec::new(), b"\n") } else { (b"{\"records\":[\n".to_vec(), b",\n") };
-    let mut page = Page { reading, out, separator, count: 0, limit, is_at_end: false, undecided: String::new() };
+    let (out, separator): (_, &[u8]) =
+        if is_lines { (Vec::new(), b"\n") } else { (b"{\"records\":[\n".to_vec(), b",\n") };
+    let mut page = Page {
+        reading,
+        out,
+        separator,
+        count: 0,
+        limit,
+        is_at_end: false,
+        undecided: String::new(),
+    };
     let until = Instant::now() + wait;
     page.fill(&call.place.outlet, Instant::now() + FIRST_WAIT_MAX).await?;
     if page.count == 0 && Instant::now() < until {
@@ -78,7 +87,10 @@ pub(crate) async fn page(call: Call<'_>, topic: &str) -> Result<Response, Proble
         }
     }
     if !page.undecided.is_empty() {
-        call.heed.warn(format!("records for which `where` has no result are left out: {}", page.undecided));
+        call.heed.warn(format!(
+            "records for which `where` has no result are left out: {}",
+            page.undecided
+        ));
     }
     let (mut out, next) = (page.out, page.reading.request.cursor);
     if !is_lines {
@@ -118,7 +130,10 @@ impl Page {
             } else {
                 outlet.hold(self.out.len());
                 // A page must not wait for memory while it holds some.
-                self.is_at_end || self.is_full() || !outlet.is_plentiful() || began.elapsed() >= READ_TIME_MAX
+                self.is_at_end
+                    || self.is_full()
+                    || !outlet.is_plentiful()
+                    || began.elapsed() >= READ_TIME_MAX
             };
             let until = if self.count == 0 { until } else { Instant::now() + MORE_WAIT_MAX };
             if is_over {
@@ -136,9 +151,12 @@ impl Page {
         if self.undecided.is_empty() {
             self.undecided = undecided_reason;
         }
-        let partitions: Vec<_> = records.chunk_by(|one, next| one.partition == next.partition).collect();
+        let partitions: Vec<_> =
+            records.chunk_by(|one, next| one.partition == next.partition).collect();
         let head = |index: usize, place: usize| {
-            partitions[index].get(place).map(|it: &Record| Reverse((it.timestamp_ms, it.partition, index, place)))
+            partitions[index]
+                .get(place)
+                .map(|it: &Record| Reverse((it.timestamp_ms, it.partition, index, place)))
         };
         let mut heads: BinaryHeap<_> = (0..partitions.len()).filter_map(|it| head(it, 0)).collect();
         let merged = std::iter::from_fn(|| {

@@ -72,23 +72,39 @@ impl Start {
 
 impl Reading {
     /// Takes the remaining parameters.
-    pub(super) async fn new(gateway: Gateway, topic: &str, from: Start, mut query: Query) -> Result<Self, Problem> {
+    pub(super) async fn new(
+        gateway: Gateway,
+        topic: &str,
+        from: Start,
+        mut query: Query,
+    ) -> Result<Self, Problem> {
         let lists = query.all("partition");
-        let named = lists.iter().flat_map(|list| list.split(',')).map(|it| query::parse("partition", it));
+        let named =
+            lists.iter().flat_map(|list| list.split(',')).map(|it| query::parse("partition", it));
         let named: BTreeSet<i32> = named.collect::<Result<_, _>>()?;
         let request = ReadRequest {
             topic: topic.to_owned(),
             isolation_level: query.choice("isolation", ISOLATIONS)?.into(),
-            filter: query.text("where")?.map(|expression| RecordFilter { expression, ..RecordFilter::default() }),
+            filter: query
+                .text("where")?
+                .map(|expression| RecordFilter { expression, ..RecordFilter::default() }),
             partitions: named.iter().copied().collect(),
             ..ReadRequest::default()
         };
-        let (style, decodes) = (query.choice("values", STYLES)?, query.choice("decode", [("false", false), ("true", true)])?);
+        let (style, decodes) = (
+            query.choice("values", STYLES)?,
+            query.choice("decode", [("false", false), ("true", true)])?,
+        );
         query.finish()?;
         let shape = gateway.topic(Read, topic)?;
         Cursor::check_named(topic, shape, &named)?;
-        let partitions = if named.is_empty() { (0..shape.partition_count).collect() } else { request.partitions.clone() };
-        let mut reading = Self { gateway, request, partition_count: partitions.len(), style, decodes };
+        let partitions = if named.is_empty() {
+            (0..shape.partition_count).collect()
+        } else {
+            request.partitions.clone()
+        };
+        let mut reading =
+            Self { gateway, request, partition_count: partitions.len(), style, decodes };
         let request = &mut reading.request;
         match from {
             Start::Cursor(text) => request.cursor = text,
@@ -97,10 +113,14 @@ impl Reading {
             Start::Everywhere(StartAt::Timestamp(time)) => {
                 (request.start, request.timestamp_ms) = (OffsetSpec::Timestamp.into(), time.0);
             }
-            Start::Everywhere(StartAt::Offset(offset)) => request.cursor = list(partitions.into_iter().map(|it| (it, offset))),
+            Start::Everywhere(StartAt::Offset(offset)) => {
+                request.cursor = list(partitions.into_iter().map(|it| (it, offset)))
+            }
             Start::Everywhere(StartAt::BeforeEnd(count)) => {
-                let found = timeout(SEARCH_TIME_MAX, reading.starts_of_last(&partitions, count)).await;
-                reading.request.cursor = list(found.map_err(|_| Error::timed_out(SEARCH_TIME_MAX))??);
+                let found =
+                    timeout(SEARCH_TIME_MAX, reading.starts_of_last(&partitions, count)).await;
+                reading.request.cursor =
+                    list(found.map_err(|_| Error::timed_out(SEARCH_TIME_MAX))??);
             }
         }
         Ok(reading)
@@ -110,18 +130,26 @@ impl Reading {
     pub(super) async fn open(&self) -> Result<(Messages<ReadResponse>, ReadResponse), Error> {
         let opening = async {
             // The generated client would keep a buffer of the largest message's size.
-            let mut responses = slices::call(self.gateway.clone(), READ_PATH, &self.request).await?;
+            let mut responses =
+                slices::call(self.gateway.clone(), READ_PATH, &self.request).await?;
             let first = responses.next().await?.ok_or(ErrorCode::UnknownServerError)?;
             Ok((responses, first))
         };
         let is_wide = self.request.cursor.is_empty() && self.partition_count > 100;
-        timeout(if is_wide { SEARCH_TIME_MAX } else { CHECK_TIME_MAX }, opening).await.unwrap_or_else(|_| {
-            let message = format!("a partition of {} has no leader that answers", self.request.topic);
-            Err(Error::new(ErrorCode::LeaderNotAvailable, message).not_applied())
-        })
+        timeout(if is_wide { SEARCH_TIME_MAX } else { CHECK_TIME_MAX }, opening)
+            .await
+            .unwrap_or_else(|_| {
+                let message =
+                    format!("a partition of {} has no leader that answers", self.request.topic);
+                Err(Error::new(ErrorCode::LeaderNotAvailable, message).not_applied())
+            })
     }
 
-    async fn starts_of_last(&self, partitions: &[i32], count: i64) -> Result<Vec<(i32, Offset)>, Error> {
+    async fn starts_of_last(
+        &self,
+        partitions: &[i32],
+        count: i64,
+    ) -> Result<Vec<(i32, Offset)>, Error> {
         let starts = self.list(partitions, OffsetSpec::Earliest).await?;
         let logs = starts.into_iter().zip(self.list(partitions, OffsetSpec::Latest).await?);
         let searches = partitions.iter().zip(logs).map(|(&partition, (start, end))| async move {
@@ -134,13 +162,22 @@ impl Reading {
 
     async fn list(&self, partitions: &[i32], spec: OffsetSpec) -> Result<Vec<Offset>, Error> {
         let ReadRequest { ref topic, isolation_level, .. } = self.request;
-        let query = |&partition| OffsetQuery { topic: topic.clone(), partition, spec: spec.into(), ..OffsetQuery::default() };
-        let request = ListOffsetsRequest { queries: partitions.iter().map(query).collect(), isolation_level };
+        let query = |&partition| OffsetQuery {
+            topic: topic.clone(),
+            partition,
+            spec: spec.into(),
+            ..OffsetQuery::default()
+        };
+        let request =
+            ListOffsetsRequest { queries: partitions.iter().map(query).collect(), isolation_level };
         let listed = self.gateway.consumer().list_offsets(request).await?.into_inner().offsets;
-        listed.into_iter().map(|one| {
-            let offset = Offset(one.offset());
-            one.error.map_or(Ok(offset), |error| Err(Error::from_detail(error)))
-        }).collect()
+        listed
+            .into_iter()
+            .map(|one| {
+                let offset = Offset(one.offset());
+                one.error.map_or(Ok(offset), |error| Err(Error::from_detail(error)))
+            })
+            .collect()
     }
 
     /// The offsets in `window` at which a reader gets a record.
@@ -148,13 +185,32 @@ impl Reading {
         let ReadRequest { ref topic, isolation_level, .. } = self.request;
         let (mut offsets, mut offset) = (Vec::new(), window.start);
         while offset < window.end {
-            let partitions = vec![FetchPartition { topic: topic.clone(), partition, offset, ..FetchPartition::default() }];
-            let request = FetchRequest { partitions, max_bytes: SEARCH_BYTES, isolation_level, ..FetchRequest::default() };
-            let fetched = self.gateway.consumer().fetch(request).await?.into_inner().partitions.pop().unwrap_or_default();
+            let partitions = vec![FetchPartition {
+                topic: topic.clone(),
+                partition,
+                offset,
+                ..FetchPartition::default()
+            }];
+            let request = FetchRequest {
+                partitions,
+                max_bytes: SEARCH_BYTES,
+                isolation_level,
+                ..FetchRequest::default()
+            };
+            let fetched = self
+                .gateway
+                .consumer()
+                .fetch(request)
+                .await?
+                .into_inner()
+                .partitions
+                .pop()
+                .unwrap_or_default();
             if let Some(error) = fetched.error {
                 return Err(Error::from_detail(error));
             }
-            offsets.extend(fetched.records.iter().map(|it| it.offset).filter(|it| *it < window.end));
+            offsets
+                .extend(fetched.records.iter().map(|it| it.offset).filter(|it| *it < window.end));
             offset = if fetched.next_offset > offset { fetched.next_offset } else { window.end };
         }
         Ok(offsets)
@@ -195,10 +251,18 @@ impl Reading {
 
 /// Moves a cursor past one record of a response.
 pub(super) fn pass(cursor: &mut Cursor, record: &Record) {
-    cursor.pass(record.partition.unsigned_abs() as usize, Offset(record.offset), LeaderEpoch(record.leader_epoch));
+    cursor.pass(
+        record.partition.unsigned_abs() as usize,
+        Offset(record.offset),
+        LeaderEpoch(record.leader_epoch),
+    );
 }
 
 /// A cursor as people write it.
 fn list(offsets: impl IntoIterator<Item = (i32, Offset)>) -> String {
-    offsets.into_iter().map(|(partition, offset)| format!("{partition}:{offset}")).collect::<Vec<_>>().join(",")
+    offsets
+        .into_iter()
+        .map(|(partition, offset)| format!("{partition}:{offset}"))
+        .collect::<Vec<_>>()
+        .join(",")
 }

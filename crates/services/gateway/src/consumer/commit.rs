@@ -11,7 +11,7 @@ use super::fetch::PARTITIONS_MAX;
 use crate::convert;
 use crate::convert::Name;
 use crate::coordinators::non_member;
-use crate::groups::offsets::{Member, GroupOffset};
+use crate::groups::offsets::{GroupOffset, Member};
 use crate::groups::{group_id, offsets};
 use crate::rights::Refused;
 use crate::shared::Shared;

@@ -12,7 +12,7 @@ use thalweg_types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
 use super::messages::with_pieces;
 use super::offsets::offset_query;
-use super::reader::{Appetite, Event, Track, Piece, Reader, Start, Terms};
+use super::reader::{Appetite, Event, Piece, Reader, Start, Terms, Track};
 use crate::convert;
 use crate::decode::Form;
 use crate::room::Room;
@@ -36,7 +36,8 @@ pub(super) async fn fetch(
     context: &CallContext,
     room: Room,
 ) -> Result<Encoded<proto::FetchResponse>, Error> {
-    let (form, isolation) = (Form::from_wire(request.format)?, convert::isolation_level(request.isolation_level)?);
+    let (form, isolation) =
+        (Form::from_wire(request.format)?, convert::isolation_level(request.isolation_level)?);
     let max_bytes = bytes_or("max_bytes", request.max_bytes, ANSWER_BYTES_DEFAULT)? as usize;
     let max_wait_ms = convert::at_most("max_wait_ms", request.max_wait_ms, WAIT_MS_MAX)?;
     let terms = Terms {
@@ -53,7 +54,8 @@ pub(super) async fn fetch(
             break None;
         }
         let remaining = context.deadline.remaining();
-        let patience = remaining.saturating_sub((remaining / 4).clamp(ANSWER_MARGIN_MIN, ANSWER_MARGIN_MAX));
+        let patience =
+            remaining.saturating_sub((remaining / 4).clamp(ANSWER_MARGIN_MIN, ANSWER_MARGIN_MAX));
         let max_wait = Duration::from_millis(max_wait_ms.into()).min(patience);
         reader.terms.max_wait = if answers.is_empty() { max_wait } else { Duration::ZERO };
         let bytes = if reader.is_looking() { 0 } else { usize::MAX };
@@ -76,7 +78,9 @@ pub(super) async fn fetch(
     }
     let answer = |(name, track): (&TopicPartition, &Track)| {
         let key = (name.topic.to_string(), name.partition.0);
-        answers.remove(&key).unwrap_or_else(|| Piece { answer: track.answer(name), ..Piece::default() })
+        answers
+            .remove(&key)
+            .unwrap_or_else(|| Piece { answer: track.answer(name), ..Piece::default() })
     };
     Ok(with_pieces(&proto::FetchResponse::default(), reader.tracks().iter().map(answer)))
 }
@@ -103,12 +107,15 @@ pub(super) fn bytes_or(field: &str, given: u32, default: u32) -> Result<u32, Err
 }
 
 /// The positions to read from, checked: each partition once.
-pub(super) fn partitions(given: Vec<proto::FetchPartition>) -> Result<Vec<(TopicPartition, Track)>, Error> {
+pub(super) fn partitions(
+    given: Vec<proto::FetchPartition>,
+) -> Result<Vec<(TopicPartition, Track)>, Error> {
     convert::some_but_at_most("partitions", given.len(), PARTITIONS_MAX)?;
     let mut seen = HashSet::with_capacity(given.len());
     let check = |given: proto::FetchPartition| {
         let track = track(&given)?;
-        let (topic, partition) = (convert::topic_name(&given.topic)?, convert::partition(given.partition)?);
+        let (topic, partition) =
+            (convert::topic_name(&given.topic)?, convert::partition(given.partition)?);
         let name = TopicPartition { topic, partition };
         if !seen.insert(name.clone()) {
             return Err(Error::invalid_request(format!("{name} is listed twice")));
@@ -121,11 +128,17 @@ pub(super) fn partitions(given: Vec<proto::FetchPartition>) -> Result<Vec<(Topic
 fn track(given: &proto::FetchPartition) -> Result<Track, Error> {
     let start = match (given.start, given.offset, given.timestamp_ms) {
         (0, offset @ ..0, 0) => {
-            let message = format!("offset must not be negative: {offset}; for the beginning or the end, set start");
+            let message = format!(
+                "offset must not be negative: {offset}; for the beginning or the end, set start"
+            );
             return Err(Error::new(ErrorCode::OffsetOutOfRange, message));
         }
         (0, offset, 0) => Start::At(Position::at(Offset(offset))),
-        (0, ..) => return Err(Error::invalid_request("start must be OFFSET_SPEC_TIMESTAMP with timestamp_ms")),
+        (0, ..) => {
+            return Err(Error::invalid_request(
+                "start must be OFFSET_SPEC_TIMESTAMP with timestamp_ms",
+            ));
+        }
         (start, 0, time_ms) => Start::Query(offset_query("start", start, time_ms)?),
         _ => return Err(Error::invalid_request("set offset or start, but not both")),
     };

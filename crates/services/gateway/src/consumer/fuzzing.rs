@@ -14,10 +14,13 @@ pub fn check_fetch(request: proto::FetchRequest) {
     let asked = request.partitions.len();
     let Ok(partitions) = fetch::partitions(request.partitions) else { return };
     assert_eq!(partitions.len(), asked);
-    let places: HashSet<_> =
-        partitions.iter().map(|(name, _)| name).collect();
+    let places: HashSet<_> = partitions.iter().map(|(name, _)| name).collect();
     assert_eq!(places.len(), asked);
-    assert!(partitions.iter().all(|(_, track)| track.position.offset >= Offset::NONE && track.max_bytes > 0));
+    assert!(
+        partitions
+            .iter()
+            .all(|(_, track)| track.position.offset >= Offset::NONE && track.max_bytes > 0)
+    );
 }
 
 /// Decodes batches to records from an offset on: none is below it, they go up, and only the first may exceed the budget. The
@@ -25,7 +28,11 @@ pub fn check_fetch(request: proto::FetchRequest) {
 pub fn decode_records(batches: &[Bytes], from: Offset, budget_bytes: usize) {
     let mut transcoder =
         Transcoder::new(batches.to_vec(), Hidden::default(), PartitionIndex(0), from);
-    let transcoded = transcoder.take_here(Limits { bytes: budget_bytes, first_bytes: usize::MAX, count: usize::MAX });
+    let transcoded = transcoder.take_here(Limits {
+        bytes: budget_bytes,
+        first_bytes: usize::MAX,
+        count: usize::MAX,
+    });
     let Ok(decoded) = decode::as_records(batches, &Hidden::default(), from, budget_bytes) else {
         return;
     };

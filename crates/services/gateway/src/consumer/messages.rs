@@ -52,7 +52,10 @@ pub(super) fn with_records(
     response
 }
 
-pub(super) fn subscribed(pieces: Vec<Piece>, charged_bytes: u64) -> Encoded<proto::SubscribeResponse> {
+pub(super) fn subscribed(
+    pieces: Vec<Piece>,
+    charged_bytes: u64,
+) -> Encoded<proto::SubscribeResponse> {
     let records = proto::SubscribeRecords { charged_bytes, ..Default::default() };
     let mut response = Encoded::of(&proto::SubscribeResponse::default());
     response.0.put_nested(SUBSCRIBED_TAG, with_pieces(&records, pieces).0);

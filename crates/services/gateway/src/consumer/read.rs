@@ -21,8 +21,8 @@ use super::fetch;
 use super::messages::{self, with_records};
 use super::offsets::offset_query;
 use super::reader::{
-    self, Appetite, Cause, Cut, Event, Gap, Track, Matcher, Piece, Reader, STARTS_WAIT_MAX, Start,
-    Survey, Terms,
+    self, Appetite, Cause, Cut, Event, Gap, Matcher, Piece, Reader, STARTS_WAIT_MAX, Start, Survey,
+    Terms, Track,
 };
 use crate::convert;
 use crate::decode::Form;
@@ -67,9 +67,11 @@ pub(super) fn records(
     let task = tokio::spawn(async move {
         let work = pin!(async {
             let skips_deleted = request.skip_deleted;
-            let (reader, wait_max) = open(&shared, &registry, request, &context, room.clone()).await?;
+            let (reader, wait_max) =
+                open(&shared, &registry, request, &context, room.clone()).await?;
             let sent = proto::ReadResponse::default();
-            let mut read = Read { messages: &messages, reader, room, skips_deleted, sent, has_news: true };
+            let mut read =
+                Read { messages: &messages, reader, room, skips_deleted, sent, has_news: true };
             read.begin(wait_max).await?;
             read.run().await
         });
@@ -92,7 +94,8 @@ async fn open(
     let (topic, start) = (convert::topic_name(&request.topic)?, start(&request)?);
     convert::at_most("the number of partitions", request.partitions.len(), fetch::PARTITIONS_MAX)?;
     let max_bytes = fetch::bytes_or("max_bytes", request.max_bytes, messages::BYTES_DEFAULT)?;
-    let partition_bytes = fetch::bytes_or("partition_max_bytes", request.partition_max_bytes, u32::MAX)? as usize;
+    let partition_bytes =
+        fetch::bytes_or("partition_max_bytes", request.partition_max_bytes, u32::MAX)? as usize;
     let isolation = convert::isolation_level(request.isolation_level)?;
     let terms = Terms {
         matcher: Matcher::of(request.filter, false, registry, context)?,
@@ -103,12 +106,17 @@ async fn open(
     let named = BTreeSet::from_iter(request.partitions);
     let (shape, cursor) = find_topic(shared, &topic, &request.cursor).await?;
     // A client would repeat the call for ever if an absent partition had Kafka's retriable code.
-    Cursor::check_named(topic.as_str(), shape, &named).map_err(|it| Error::invalid_request(it.message))?;
+    Cursor::check_named(topic.as_str(), shape, &named)
+        .map_err(|it| Error::invalid_request(it.message))?;
     let positions = cursor.as_ref().map_or(&[][..], |cursor| &cursor.positions);
     let start = if cursor.is_some() { OffsetQuery::Earliest } else { start };
     let track = |index: i32| {
         let position = usize::try_from(index).ok().and_then(|index| *positions.get(index)?);
-        let track = Track::new(Some(shape.id), position.map_or(Start::Query(start), Start::At), partition_bytes);
+        let track = Track::new(
+            Some(shape.id),
+            position.map_or(Start::Query(start), Start::At),
+            partition_bytes,
+        );
         (TopicPartition { topic: topic.clone(), partition: PartitionIndex(index) }, track)
     };
     let mut reader = Reader::new(shared, &context.caller, room, terms);
@@ -118,7 +126,8 @@ async fn open(
         reader.add(named.iter().copied().map(track))?;
     }
     // The first partitions can fill a response. So a client that takes one from each call gets others first as it advances.
-    let progress = positions.iter().flatten().fold(0_usize, |sum, it| sum.wrapping_add(it.offset.0 as usize));
+    let progress =
+        positions.iter().flatten().fold(0_usize, |sum, it| sum.wrapping_add(it.offset.0 as usize));
     reader.begin_with(progress.wrapping_mul(0x9e37_79b9) >> 16);
     reader.tie_to(topic, shape, (request.follow && named.is_empty()).then_some(partition_bytes));
     let wait_max = match (request.follow, start) {
@@ -136,20 +145,30 @@ fn start(request: &proto::ReadRequest) -> Result<OffsetQuery, Error> {
         (Ok(Unspecified | Earliest), 0) => return Ok(OffsetQuery::Earliest),
         (Ok(Latest), 0) => return Ok(OffsetQuery::Latest),
         (Ok(Timestamp), time_ms) => return offset_query("start", request.start, time_ms),
-        (Ok(Unspecified | Earliest | Latest), _) => "start must be OFFSET_SPEC_TIMESTAMP with timestamp_ms",
+        (Ok(Unspecified | Earliest | Latest), _) => {
+            "start must be OFFSET_SPEC_TIMESTAMP with timestamp_ms"
+        }
         _ => "start must be OFFSET_SPEC_EARLIEST, OFFSET_SPEC_LATEST or OFFSET_SPEC_TIMESTAMP",
     };
     Err(Error::invalid_request(problem))
 }
 
 /// The gateway that gave the cursor out may have heard of new partitions before this one.
-async fn find_topic(shared: &Shared, topic: &TopicName, text: &str) -> Result<(TopicShape, Option<Cursor>), Error> {
-    let until = Instant::now() + if text.contains(':') { Duration::ZERO } else { OWN_CHANGE_WAIT_MAX };
+async fn find_topic(
+    shared: &Shared,
+    topic: &TopicName,
+    text: &str,
+) -> Result<(TopicShape, Option<Cursor>), Error> {
+    let until =
+        Instant::now() + if text.contains(':') { Duration::ZERO } else { OWN_CHANGE_WAIT_MAX };
     loop {
         let parsed = shared.feed.with_image(|image| {
             let known = image.topic(topic.as_str()).ok_or_else(|| unknown_topic(topic))?;
             let shape = TopicShape { id: known.id, partition_count: known.partition_count() };
-            Ok::<_, Error>((shape, (!text.is_empty()).then(|| Cursor::parse(text, topic.as_str(), image))))
+            Ok::<_, Error>((
+                shape,
+                (!text.is_empty()).then(|| Cursor::parse(text, topic.as_str(), image)),
+            ))
         });
         let (shape, cursor) = parsed?;
         match cursor.transpose() {
@@ -203,12 +222,17 @@ impl Read<'_> {
                     self.send(Some(cut)).await;
                 }
             }
-            Event::Gap(name, gap) if self.skips_deleted && !matches!(gap.cause, Cause::BeyondEnd(_)) => {
+            Event::Gap(name, gap)
+                if self.skips_deleted && !matches!(gap.cause, Cause::BeyondEnd(_)) =>
+            {
                 self.reader.go_on(&name, gap.resume);
             }
             Event::Gap(name, gap) => return Err(self.refusal(&name, gap).await),
             Event::Failed(name, error) => {
-                return Err(Error { message: format!("partition {}: {}", name.partition, error.message), ..error });
+                return Err(Error {
+                    message: format!("partition {}: {}", name.partition, error.message),
+                    ..error
+                });
             }
             Event::Placed(_) | Event::Seen => self.has_news = true,
             Event::Idle => {}
@@ -222,35 +246,50 @@ impl Read<'_> {
         let counting = async {
             while gap.cause == Cause::Deleted && self.reader.is_looking() {
                 match self.reader.next(Appetite::NONE).await {
-                    Ok(Event::Gap(_, other)) if other.cause == Cause::Deleted => count += other.count(),
+                    Ok(Event::Gap(_, other)) if other.cause == Cause::Deleted => {
+                        count += other.count()
+                    }
                     Ok(_) => {}
                     Err(_) => break,
                 }
             }
         };
         let _ = timeout(COUNT_TIME_MAX, counting).await;
-        let elsewhere = if count > 0 { format!(", and {count} more in other partitions") } else { String::new() };
+        let elsewhere = if count > 0 {
+            format!(", and {count} more in other partitions")
+        } else {
+            String::new()
+        };
         let advice = match gap.cause {
             Cause::BeyondEnd(_) => "Start again without a cursor",
-            _ => "To go on, call Read with this cursor and skip_deleted, or start again without a cursor",
+            _ => {
+                "To go on, call Read with this cursor and skip_deleted, or start again without a cursor"
+            }
         };
         gap.error(format_args!("partition {}", name.partition), &format!("{elsewhere}. {advice}"))
     }
 
     /// Sends nothing if there is nothing new to say.
     async fn send(&mut self, cut: Option<Cut>) {
-        let Cut { mut pieces, mut lease } = cut.unwrap_or_else(|| Cut { pieces: Vec::new(), lease: self.room.outlet.lease(0) });
+        let Cut { mut pieces, mut lease } =
+            cut.unwrap_or_else(|| Cut { pieces: Vec::new(), lease: self.room.outlet.lease(0) });
         let mut response = proto::ReadResponse {
             cursor: self.cursor(),
-            caught_up: self.sent.caught_up || self.reader.tracks().values().all(Track::has_caught_up),
+            caught_up: self.sent.caught_up
+                || self.reader.tracks().values().all(Track::has_caught_up),
             ..Default::default()
         };
         self.has_news = false;
-        if pieces.is_empty() && (&response.cursor, response.caught_up) == (&self.sent.cursor, self.sent.caught_up) {
+        if pieces.is_empty()
+            && (&response.cursor, response.caught_up) == (&self.sent.cursor, self.sent.caught_up)
+        {
             return;
         }
         if self.sent.undecided_reason.is_empty() {
-            response.undecided_reason = pieces.iter_mut().find_map(|it| it.scanned.undecided_reason.take()).unwrap_or_default();
+            response.undecided_reason = pieces
+                .iter_mut()
+                .find_map(|it| it.scanned.undecided_reason.take())
+                .unwrap_or_default();
             self.sent.undecided_reason.clone_from(&response.undecided_reason);
         }
         self.pace(&pieces, &response.cursor);
@@ -265,7 +304,8 @@ impl Read<'_> {
         let Some(shape) = self.reader.shape() else { return String::new() };
         let mut positions = vec![None; shape.partition_count.unsigned_abs() as usize];
         for (name, track) in self.reader.tracks() {
-            positions[name.partition.0.unsigned_abs() as usize] = Some(track.position).filter(|it| it.offset >= Offset::ZERO);
+            positions[name.partition.0.unsigned_abs() as usize] =
+                Some(track.position).filter(|it| it.offset >= Offset::ZERO);
         }
         Cursor { topic_id: shape.id, positions }.to_string()
     }
@@ -273,7 +313,9 @@ impl Read<'_> {
     fn pace(&mut self, pieces: &[Piece], cursor: &str) {
         let record_bytes: usize = pieces.iter().map(|piece| piece.bytes).sum();
         // The response is charged as it leaves. A filter also pays for the records that it has passed over, and for its time.
-        if let Some(account) = self.room.account.as_ref().filter(|_| self.reader.terms.matcher.is_some()) {
+        if let Some(account) =
+            self.room.account.as_ref().filter(|_| self.reader.terms.matcher.is_some())
+        {
             let read_bytes: usize = pieces.iter().map(|piece| piece.scanned.bytes).sum();
             account.charge(ConsumerBytes, read_bytes.saturating_sub(record_bytes));
             account.charge_time(pieces.iter().map(|piece| piece.scanned.time).sum());

@@ -14,10 +14,10 @@ mod fetches;
 mod gap;
 mod hands;
 mod in_hand;
-mod track;
 mod lookups;
 mod matcher;
 mod permitted;
+mod track;
 
 use std::collections::{HashSet, VecDeque};
 use std::ops::Range;
@@ -39,11 +39,11 @@ use fetches::Fetches;
 pub(super) use gap::{Cause, Gap};
 use hands::Hands;
 pub(super) use in_hand::Piece;
-use track::Stage;
-pub(super) use track::{Track, Start};
 use lookups::{Lookups, Question};
 pub(super) use matcher::Matcher;
 pub(super) use permitted::check as check_right;
+use track::Stage;
+pub(super) use track::{Start, Track};
 
 /// A reader waits so long for all its start offsets. Then it begins with the partitions that have one.
 pub(super) const STARTS_WAIT_MAX: Duration = Duration::from_millis(250);
@@ -148,7 +148,12 @@ impl Appetite {
 
 impl Terms {
     /// Of a stream that waits for leaders, and sends each record at once.
-    pub(super) fn new(form: Form, isolation: IsolationLevel, rack: String, max_bytes: usize) -> Self {
+    pub(super) fn new(
+        form: Form,
+        isolation: IsolationLevel,
+        rack: String,
+        max_bytes: usize,
+    ) -> Self {
         Self {
             form,
             isolation,
@@ -167,7 +172,12 @@ impl Terms {
 }
 
 impl Reader {
-    pub(super) fn new(shared: &Arc<Shared>, caller: &Arc<Caller>, room: Room, terms: Terms) -> Self {
+    pub(super) fn new(
+        shared: &Arc<Shared>,
+        caller: &Arc<Caller>,
+        room: Room,
+        terms: Terms,
+    ) -> Self {
         Self {
             lookups: Lookups::new(Arc::clone(shared), Arc::clone(caller), terms.isolation),
             hands: Hands::new(Arc::clone(shared), Arc::clone(caller), room),
@@ -209,7 +219,12 @@ impl Reader {
     }
 
     /// Makes the reader fail once this topic is gone. With `added_bytes`, it takes up the topic's new partitions.
-    pub(super) fn tie_to(&mut self, topic: TopicName, shape: TopicShape, added_bytes: Option<usize>) {
+    pub(super) fn tie_to(
+        &mut self,
+        topic: TopicName,
+        shape: TopicShape,
+        added_bytes: Option<usize>,
+    ) {
         self.whole = Some(Whole { topic, shape, seen: shape, added_bytes });
     }
 
@@ -222,7 +237,10 @@ impl Reader {
     }
 
     /// Tells each partition which offsets to read next, and how many bytes of them at a time. `None` pauses it.
-    pub(super) fn steer(&mut self, aim: impl Fn(&TopicPartition) -> Option<(Range<Offset>, usize)>) {
+    pub(super) fn steer(
+        &mut self,
+        aim: impl Fn(&TopicPartition) -> Option<(Range<Offset>, usize)>,
+    ) {
         let (mut moved, mut is_changed) = (HashSet::new(), false);
         for (name, track) in &mut self.tracks {
             let aim = aim(name);
@@ -276,12 +294,16 @@ impl Reader {
     /// Drops what was fetched or found for these partitions.
     fn forget(&mut self, is_meant: impl Fn(&TopicPartition) -> bool) {
         self.hands.give_back(&is_meant);
-        self.events.retain(|it| !matches!(it, Event::Gap(name, _) | Event::Failed(name, _) if is_meant(name)));
+        self.events.retain(
+            |it| !matches!(it, Event::Gap(name, _) | Event::Failed(name, _) if is_meant(name)),
+        );
         self.fetches.cancel();
     }
 
     fn look_at_topic(&mut self) -> Result<(), Error> {
-        let Some(Whole { topic, shape: known, seen, added_bytes }) = &mut self.whole else { return Ok(()) };
+        let Some(Whole { topic, shape: known, seen, added_bytes }) = &mut self.whole else {
+            return Ok(());
+        };
         let shape = TopicShape::of(&self.shared.feed, topic.as_str());
         let Some(shape) = shape.filter(|shape| shape.id == known.id) else {
             let message = format!("topic {topic} has been deleted");
@@ -444,7 +466,8 @@ impl Reader {
     /// A permission may have been revoked while the records waited for their client.
     fn withhold_forbidden(&mut self) -> Result<(), Error> {
         let rights = self.shared.authorizer.admit(&self.caller)?;
-        let refused = |name: &TopicPartition| Some((name.clone(), check_right(rights, &name.topic).err()?));
+        let refused =
+            |name: &TopicPartition| Some((name.clone(), check_right(rights, &name.topic).err()?));
         let refused: Vec<_> = self.hands.list.iter().filter_map(|it| refused(&it.name)).collect();
         for (name, error) in refused {
             self.stop(&name, Event::Failed(name.clone(), error));

@@ -20,7 +20,7 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::Offset;
 use tokio::time::Instant;
 
-use super::reader::{Appetite, Cause, Event, Track, Reader, Start};
+use super::reader::{Appetite, Cause, Event, Reader, Start, Track};
 use crate::registry::Registry;
 use crate::room::Room;
 use crate::shared::Shared;
@@ -45,8 +45,10 @@ pub(super) async fn search(
     context: &CallContext,
     room: Room,
 ) -> Result<proto::SearchResponse, Error> {
-    let (Options { time_max, wait_max, terms }, page) = request::check(shared, registry, request, context)?;
-    let (outlet, mut reader) = (room.outlet.clone(), Reader::new(shared, &context.caller, room, terms));
+    let (Options { time_max, wait_max, terms }, page) =
+        request::check(shared, registry, request, context)?;
+    let (outlet, mut reader) =
+        (room.outlet.clone(), Reader::new(shared, &context.caller, room, terms));
     reader.add(page.ranges.iter().map(|(name, range)| {
         (name.clone(), Track::new(None, Start::At(Position::at(Offset(range.left.start))), 0))
     }))?;
@@ -68,7 +70,8 @@ impl Search<'_> {
             }
             let (isolation, round_bytes) = (self.reader.terms.isolation, self.round_bytes());
             for (range, track) in self.page.ranges.values_mut().zip(self.reader.tracks().values()) {
-                range.take_bounds(track.log.log_start_offset.0..track.log.readable_end(isolation).0);
+                range
+                    .take_bounds(track.log.log_start_offset.0..track.log.readable_end(isolation).0);
             }
             self.page.limit(|bytes_max| self.outlet.size(bytes_max));
             // Every call makes some progress, however little time it has.
@@ -81,17 +84,23 @@ impl Search<'_> {
                 self.page.ranges.values_mut().for_each(range::Range::narrow);
             }
             held.resize(self.page.held_bytes());
-            let is_in_debt = !self.reader.has_records() && !self.account.owed(ConsumerBytes).is_zero();
+            let is_in_debt =
+                !self.reader.has_records() && !self.account.owed(ConsumerBytes).is_zero();
             let mut waited = Duration::ZERO;
             if !self.page.choose(round_bytes) {
-                if wait.is_zero() || has_progress || self.page.has_failed() || !self.page.choose_ends() {
+                if wait.is_zero()
+                    || has_progress
+                    || self.page.has_failed()
+                    || !self.page.choose_ends()
+                {
                     return Ok(false);
                 }
                 waited = std::mem::take(&mut wait);
             } else if has_progress && (Instant::now() >= until || is_in_debt) {
                 return Ok(true);
             }
-            (self.reader.terms.min_bytes, self.reader.terms.max_wait) = (usize::from(!waited.is_zero()), waited);
+            (self.reader.terms.min_bytes, self.reader.terms.max_wait) =
+                (usize::from(!waited.is_zero()), waited);
             self.reader.terms.max_bytes = round_bytes;
             self.reader.steer(|name| self.page.ranges[name].aim());
             let began = Instant::now();
@@ -113,9 +122,14 @@ impl Search<'_> {
                 }
             }
             Event::Gap(name, gap) => match gap.cause {
-                Cause::BeyondEnd(end) => self.page.ranges[&name].end_at(end.0, gap.error(&name, "")),
+                Cause::BeyondEnd(end) => {
+                    self.page.ranges[&name].end_at(end.0, gap.error(&name, ""))
+                }
                 _ => {
-                    self.page.ranges[&name].clamp(if gap.cause == Cause::Deleted { gap.resume.offset.0 } else { 0 }, i64::MAX);
+                    self.page.ranges[&name].clamp(
+                        if gap.cause == Cause::Deleted { gap.resume.offset.0 } else { 0 },
+                        i64::MAX,
+                    );
                     self.reader.go_on(&name, gap.resume);
                 }
             },

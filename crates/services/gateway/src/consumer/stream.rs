@@ -54,7 +54,10 @@ pub(super) fn records(
             // The sends fail only if the client has disconnected.
             if error == stopping_error() && !unlisted.is_empty() {
                 let charged_bytes = (unlisted.len() * RECORD_OVERHEAD_BYTES) as u64;
-                let last = proto::FetchStreamResponse { partitions: unlisted.into_values().collect(), charged_bytes };
+                let last = proto::FetchStreamResponse {
+                    partitions: unlisted.into_values().collect(),
+                    charged_bytes,
+                };
                 let _ = messages.send(Ok((Encoded::of(&last), None))).await;
             }
             let _ = messages.send(Err(error.into())).await;
@@ -109,13 +112,21 @@ async fn follow(
             Event::Records => {
                 // The place comes first, so that a stop cannot drop a message whose partitions count as listed.
                 let Ok(place) = messages.reserve().await else { return Ok(()) };
-                let Some(Cut { pieces, mut lease }) = reader.cut(usize::MAX, |_| usize::MAX).await? else { continue };
+                let Some(Cut { pieces, mut lease }) =
+                    reader.cut(usize::MAX, |_| usize::MAX).await?
+                else {
+                    continue;
+                };
                 if !unlisted.is_empty() {
                     pieces.iter().for_each(|piece| drop(unlisted.remove(&piece.name())));
                 }
                 // A partition that only advances is not free, because clients grant what they were charged, and a grant of 0 is an error.
-                let charged_bytes = pieces.iter().map(|it| it.bytes.max(RECORD_OVERHEAD_BYTES) as u64).sum();
-                let message = with_pieces(&proto::FetchStreamResponse { charged_bytes, ..Default::default() }, pieces);
+                let charged_bytes =
+                    pieces.iter().map(|it| it.bytes.max(RECORD_OVERHEAD_BYTES) as u64).sum();
+                let message = with_pieces(
+                    &proto::FetchStreamResponse { charged_bytes, ..Default::default() },
+                    pieces,
+                );
                 credit.charge(charged_bytes);
                 lease.resize(message.0.len());
                 place.send(Ok((message, Some(lease))));
@@ -158,7 +169,8 @@ fn terms(start: proto::FetchStreamStart, shared: &Shared) -> Result<Terms, Error
         0 => WAIT_MS_DEFAULT,
         ms => ms,
     };
-    let (form, isolation) = (Form::from_wire(start.format)?, convert::isolation_level(start.isolation_level)?);
+    let (form, isolation) =
+        (Form::from_wire(start.format)?, convert::isolation_level(start.isolation_level)?);
     Ok(Terms {
         min_bytes: min_bytes.min(max_bytes) as usize,
         max_wait: Duration::from_millis(max_wait_ms.into()),

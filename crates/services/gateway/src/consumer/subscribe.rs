@@ -90,16 +90,24 @@ async fn subscribe(
     let credit = Credit::new(start.credit_bytes)?;
     let options = Options::from_wire(start, Arc::clone(&context.caller))?;
     options.check_rights(shared.rights(&context)?)?;
-    let terms = Terms::new(options.form, options.isolation, options.rack.clone(), options.max_bytes);
-    let mut reader = Reader::new(&shared, &context.caller, room, Terms { is_paced: options.is_paced, ..terms });
+    let terms =
+        Terms::new(options.form, options.isolation, options.rack.clone(), options.max_bytes);
+    let mut reader =
+        Reader::new(&shared, &context.caller, room, Terms { is_paced: options.is_paced, ..terms });
     // A stream that does not fit even without partitions is refused before it joins.
     reader.add(std::iter::empty())?;
     let draining = shared.drain.enter().ok_or_else(stopping_error)?;
     let holding = Holding::begin(shared.session.as_ref())?;
     let membership = Membership::start(Arc::clone(&shared), options.joining(&holding));
     let group = options.group.clone();
-    let mut session =
-        Session::new(Arc::clone(&shared), options, membership, Arc::clone(&holding), credit, reader);
+    let mut session = Session::new(
+        Arc::clone(&shared),
+        options,
+        membership,
+        Arc::clone(&holding),
+        credit,
+        reader,
+    );
     let result = tokio::select! {
         () = messages.closed() => Ok(()),
         () = shared.stopped() => Err(stopping_error()),

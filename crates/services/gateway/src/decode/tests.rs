@@ -7,9 +7,8 @@ use proptest::prelude::*;
 use super::*;
 use thalweg_record::{BatchBuilder, RecordHeader, control_batch, stamp};
 use thalweg_types::{
-    PartitionIndex,
-    AbortedRange, CoordinatorEpoch, LeaderEpoch, Marker, ProducerEpoch, ProducerId, Sequence,
-    Timestamp, TransactionProtocol, TransactionResult,
+    AbortedRange, CoordinatorEpoch, LeaderEpoch, Marker, PartitionIndex, ProducerEpoch, ProducerId,
+    Sequence, Timestamp, TransactionProtocol, TransactionResult,
 };
 
 /// Values `base..base + count` as text, 100 bytes each.
@@ -162,7 +161,11 @@ fn assert_transcoded_as_generated(log: &[Bytes], hidden: &Hidden, from: Offset, 
     while !transcoder.is_empty() {
         let from = transcoder.next_offset;
         let decoded = as_records(log, hidden, from, budget).unwrap();
-        let taken = transcoder.take_here(Limits { bytes: budget, first_bytes: usize::MAX, count: usize::MAX });
+        let taken = transcoder.take_here(Limits {
+            bytes: budget,
+            first_bytes: usize::MAX,
+            count: usize::MAX,
+        });
         assert!(taken.error.is_none(), "{taken:?}");
         assert_eq!((taken.offsets, taken.bytes), (offsets(&decoded), decoded.bytes));
         assert_eq!(transcoder.next_offset, decoded.next_offset.unwrap_or(from));

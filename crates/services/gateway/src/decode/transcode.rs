@@ -173,7 +173,11 @@ impl Transcoder {
         let open_bytes = self.open.as_ref().map_or(0, RecordsCursor::size_bytes);
         let stored_bytes = open_bytes + self.runs.iter().map(Bytes::len).sum::<usize>();
         // Whole offsets and timestamps take more room than the deltas in a batch.
-        let capacity = if self.matching.is_some() { 0 } else { limits.bytes.min(stored_bytes + stored_bytes / 4) };
+        let capacity = if self.matching.is_some() {
+            0
+        } else {
+            limits.bytes.min(stored_bytes + stored_bytes / 4)
+        };
         let mut taken = Transcoded { encoded: Vec::with_capacity(capacity), ..Default::default() };
         let filled = self.failure.take().map_or(Ok(()), Err);
         if let Err(error) = filled.and_then(|()| self.fill(&mut taken, limits)) {
@@ -237,9 +241,11 @@ impl Transcoder {
                 if verdict == Verdict::Yes {
                     self.matched = record.offset;
                 }
-                let is_passed = verdict == Verdict::No || (verdict == Verdict::Yes && take(record, &header));
+                let is_passed =
+                    verdict == Verdict::No || (verdict == Verdict::Yes && take(record, &header));
                 if is_passed {
-                    (self.next_offset, self.epoch) = (Offset(record.offset.0.saturating_add(1)), header.leader_epoch);
+                    (self.next_offset, self.epoch) =
+                        (Offset(record.offset.0.saturating_add(1)), header.leader_epoch);
                 }
                 is_passed
             })?;
@@ -259,7 +265,8 @@ impl Transcoder {
 
     fn pass(&mut self, header: &BatchHeader) {
         if header.next_offset() > self.next_offset {
-            (self.next_offset, self.epoch) = (header.next_offset().min(self.end_offset), header.leader_epoch);
+            (self.next_offset, self.epoch) =
+                (header.next_offset().min(self.end_offset), header.leader_epoch);
         }
     }
 

@@ -99,7 +99,8 @@ pub(crate) async fn lag(
             progress
         }
         None => {
-            let mut starts = offsets::starts(shared, group, None, &Default::default(), false, context).await?;
+            let mut starts =
+                offsets::starts(shared, group, None, &Default::default(), false, context).await?;
             added = starts.added;
             starts.kept.extend(added.iter().map(|name| (name.clone(), Ok(None))));
             share::Progress { starts: starts.kept, ..Default::default() }

@@ -117,7 +117,8 @@ pub(crate) async fn commit_by_id(
         checked.map_err(|refusal| results.insert(name.clone(), Err(refusal.into()))).is_ok()
     });
     if !positions.is_empty() {
-        results.extend(send_commit(shared, group, client, member, (positions, ids), deadline).await?);
+        results
+            .extend(send_commit(shared, group, client, member, (positions, ids), deadline).await?);
     }
     Ok(results)
 }

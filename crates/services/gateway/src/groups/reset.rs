@@ -14,7 +14,7 @@ use thalweg_types::access::Operation::{Describe, Read};
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, Timestamp};
 
 use super::lag::{Ends, ends};
-use super::offsets::{Member, GroupOffset, Starts};
+use super::offsets::{GroupOffset, Member, Starts};
 use super::{describe, offsets, share};
 use crate::convert;
 use crate::convert::Name;

@@ -22,7 +22,7 @@ use thalweg_types::{
 
 use super::by_topic;
 use super::describe::{state, what};
-use super::offsets::{Kept, GroupOffset};
+use super::offsets::{GroupOffset, Kept};
 use crate::convert::Name;
 use crate::coordinators::{ask, error_of, unexpected};
 use crate::shared::Shared;

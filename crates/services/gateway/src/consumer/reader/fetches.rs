@@ -16,8 +16,8 @@ use tokio::time::{Instant, sleep};
 
 use super::hands::{BRIEF_WAIT, Brought};
 use super::in_hand::InHand;
-use super::track::{Doubt, Track, Stage};
 use super::lookups::Question;
+use super::track::{Doubt, Stage, Track};
 use super::{Appetite, Event, PAUSE, Reader, Survey, permitted};
 
 /// So many partitions of each stage always fit into a fetch.
@@ -117,7 +117,8 @@ impl Reader {
         let is_free = self.fetches.survey.is_none();
         let Some(pause) = self.fetches.next_survey.take_if(|_| is_free) else { return };
         let unseen = self.tracks.iter().filter(|(_, it)| it.first_end.is_none() && it.is_placed());
-        let partitions: Vec<_> = unseen.map(|(name, it)| it.asked(name, it.position.offset, 0)).collect();
+        let partitions: Vec<_> =
+            unseen.map(|(name, it)| it.asked(name, it.position.offset, 0)).collect();
         let offsets = partitions.iter().map(|it| it.wanted.offset).collect();
         let (max_wait, isolation) = (Duration::ZERO, self.terms.isolation);
         let bounds = Bounds { min_bytes: 0, max_bytes: 1, max_wait, isolation };
@@ -127,7 +128,11 @@ impl Reader {
             if !pause.is_zero() {
                 sleep(pause).await;
             }
-            if call.partitions.is_empty() { Ok(Vec::new()) } else { permitted::read(&shared, &caller, call).await }
+            if call.partitions.is_empty() {
+                Ok(Vec::new())
+            } else {
+                permitted::read(&shared, &caller, call).await
+            }
         };
         self.fetches.survey = Some((maybe_done(survey.boxed()), offsets));
     }
@@ -150,14 +155,21 @@ impl Reader {
             min_bytes => (min_bytes, terms.max_wait),
         };
         let max_wait = fetches.resting.max_wait(max_wait);
-        let asked = |(name, track): (_, &Track)| track.asked(name, track.fetched_to, track.max_bytes.min(max_bytes));
+        let asked = |(name, track): (_, &Track)| {
+            track.asked(name, track.fetched_to, track.max_bytes.min(max_bytes))
+        };
         let call = FetchCall {
-            partitions: places.into_iter().filter_map(|it| tracks.get_index(it)).map(asked).collect(),
+            partitions: places
+                .into_iter()
+                .filter_map(|it| tracks.get_index(it))
+                .map(asked)
+                .collect(),
             bounds: Bounds { min_bytes, max_bytes, max_wait, isolation: terms.isolation },
             rack: terms.rack.clone(),
         };
         let offsets = call.partitions.iter().map(|it| it.wanted.offset).collect();
-        let (fetch, interruption) = (self.hands.fetch(call, terms, ahead), fetches.resting.interruption());
+        let (fetch, interruption) =
+            (self.hands.fetch(call, terms, ahead), fetches.resting.interruption());
         let fetch = async {
             tokio::select! {
                 biased;
@@ -225,18 +237,26 @@ impl Reader {
     /// What was fetched ahead waits until the records in hand are sent, because only then the positions are those that it has asked for.
     pub(super) fn take_fetched(&mut self) -> Result<(), Error> {
         if let Some((fetched, offsets)) = take_answer(&mut self.fetches.survey) {
-            fetched?.into_iter().zip(offsets).for_each(|(one, offset)| self.take_surveyed(one, offset));
+            fetched?
+                .into_iter()
+                .zip(offsets)
+                .for_each(|(one, offset)| self.take_surveyed(one, offset));
             self.tell_seen();
         }
         if self.has_records() {
             return Ok(());
         }
-        let Some((Some(brought), offsets)) = take_answer(&mut self.fetches.fetch) else { return Ok(()) };
+        let Some((Some(brought), offsets)) = take_answer(&mut self.fetches.fetch) else {
+            return Ok(());
+        };
         let fetched = self.hands.accept(brought)?;
         self.tracks.values_mut().for_each(|track| track.fetched_to = track.position.offset);
-        self.fetches.resting.note(&fetched, if self.terms.is_stream { self.terms.min_bytes } else { 0 });
+        self.fetches
+            .resting
+            .note(&fetched, if self.terms.is_stream { self.terms.min_bytes } else { 0 });
         let matching = self.terms.matcher.as_ref().map(|matcher| matcher.matching());
-        let (mut passed_over, mut last_served, mut is_behind, mut has_errors) = (None, None, false, false);
+        let (mut passed_over, mut last_served, mut is_behind, mut has_errors) =
+            (None, None, false, false);
         for (one, offset) in fetched.into_iter().zip(offsets) {
             has_errors |= one.result.is_err();
             let Some((place, log)) = self.judge(&one, offset, false) else { continue };
@@ -253,7 +273,8 @@ impl Reader {
             }
             if !log.batches.is_empty() {
                 (last_served, is_behind) = (Some(place), is_behind || has_more);
-                let hand = InHand::new(name.clone(), track, one, self.terms.form, matching.as_ref());
+                let hand =
+                    InHand::new(name.clone(), track, one, self.terms.form, matching.as_ref());
                 self.hands.list.push_back(hand);
             } else if has_more {
                 passed_over = passed_over.or(Some(place));
@@ -310,7 +331,12 @@ impl Reader {
         let has_moved = track.position.offset != offset;
         let doubt = match result {
             // The ends of the log are still news.
-            Ok(log) if has_moved && log.batches.is_empty() && track.first_end.is_none() && terms.survey != Survey::None => {
+            Ok(log)
+                if has_moved
+                    && log.batches.is_empty()
+                    && track.first_end.is_none()
+                    && terms.survey != Survey::None =>
+            {
                 return Some((place, log));
             }
             _ if has_moved => return None,
@@ -323,7 +349,10 @@ impl Reader {
                 }
             },
             // A single fetch leaves the reason to its client.
-            Err(error) if error.code == ErrorCode::OffsetOutOfRange && (terms.is_stream || terms.survey != Survey::None) => {
+            Err(error)
+                if error.code == ErrorCode::OffsetOutOfRange
+                    && (terms.is_stream || terms.survey != Survey::None) =>
+            {
                 Doubt::Question(Question::Outside)
             }
             Err(error) => {
@@ -353,13 +382,17 @@ impl Reader {
         let id = self.shared.feed.with_image(|image| Some(image.topic(name.topic.as_str())?.id));
         let known = &mut self.tracks[name].topic_id;
         *known = known.or(id);
-        let is_refused = result.as_ref().is_err_and(|it| it.code == ErrorCode::TopicAuthorizationFailed);
+        let is_refused =
+            result.as_ref().is_err_and(|it| it.code == ErrorCode::TopicAuthorizationFailed);
         if id.is_none() || id == *known || is_refused {
             return result;
         }
         // A client that repeated the call would go on at the old topic's offset.
         let message = format!("topic {} has been deleted and created again", name.topic);
-        Err(Error { retriable: false, ..Error::new(ErrorCode::UnknownTopicId, message).not_applied() })
+        Err(Error {
+            retriable: false,
+            ..Error::new(ErrorCode::UnknownTopicId, message).not_applied()
+        })
     }
 
     /// Whether the error is about a leader that has not been missing for too long. The reader then goes on as if there were no records.
@@ -368,12 +401,15 @@ impl Reader {
         // A broker says the same of a deleted topic as of one that it has not heard of yet.
         let exists = || {
             self.shared.feed.with_image(|image| {
-                let topic = image.topic(name.topic.as_str()).filter(|it| Some(it.id) == track.topic_id);
+                let topic =
+                    image.topic(name.topic.as_str()).filter(|it| Some(it.id) == track.topic_id);
                 topic.is_some_and(|it| it.partitions.contains_key(&name.partition))
             })
         };
-        let is_early = || awaits_leader(error) && track.reader_epoch == LeaderEpoch::NONE && exists();
+        let is_early =
+            || awaits_leader(error) && track.reader_epoch == LeaderEpoch::NONE && exists();
         (is_about_leader(error) || is_early())
-            && track.leaderless_since.get_or_insert_with(Instant::now).elapsed() < self.terms.leader_wait_max
+            && track.leaderless_since.get_or_insert_with(Instant::now).elapsed()
+                < self.terms.leader_wait_max
     }
 }

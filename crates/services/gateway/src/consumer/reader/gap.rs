@@ -44,7 +44,11 @@ impl fmt::Display for Gap {
         let (count, Offset(from), Offset(to)) = (self.count(), self.from, self.resume.offset);
         match self.cause {
             Cause::Deleted => {
-                write!(f, "{count} records were deleted before they were read (offsets {from} to {})", to - 1)
+                write!(
+                    f,
+                    "{count} records were deleted before they were read (offsets {from} to {})",
+                    to - 1
+                )
             }
             Cause::Replaced => write!(
                 f,

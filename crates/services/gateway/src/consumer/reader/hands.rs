@@ -101,7 +101,11 @@ impl Hands {
     // ------------------------------------------------------------------- Fetching
 
     /// How many bytes to fetch now, if any. With records in hand, only a fast stream fetches, and it gets the memory for that first.
-    pub(super) fn plan(&mut self, terms: &Terms, wanted_bytes: usize) -> Option<(usize, Option<Share>)> {
+    pub(super) fn plan(
+        &mut self,
+        terms: &Terms,
+        wanted_bytes: usize,
+    ) -> Option<(usize, Option<Share>)> {
         let outlet = &self.room.outlet;
         let is_fast = terms.is_stream && outlet.is_fast() && outlet.is_plentiful();
         let mut bytes = terms.max_bytes;
@@ -167,7 +171,9 @@ impl Hands {
                 share
             });
             let fetched = permitted::read(&shared, &caller, call).await;
-            if let Some(matcher) = matcher.filter(|_| fetched.as_deref().is_ok_and(|it| size_bytes(it) > 0)) {
+            if let Some(matcher) =
+                matcher.filter(|_| fetched.as_deref().is_ok_and(|it| size_bytes(it) > 0))
+            {
                 matcher.prepare().await;
             }
             Brought { fetched, claims, _ahead: ahead }
@@ -255,8 +261,12 @@ impl Hands {
         names
     }
 
-    pub(super) fn give_back(&mut self, is_meant: impl Fn(&TopicPartition) -> bool) -> Vec<TopicPartition> {
-        let (meant, others): (VecDeque<_>, _) = self.list.drain(..).partition(|it| is_meant(&it.name));
+    pub(super) fn give_back(
+        &mut self,
+        is_meant: impl Fn(&TopicPartition) -> bool,
+    ) -> Vec<TopicPartition> {
+        let (meant, others): (VecDeque<_>, _) =
+            self.list.drain(..).partition(|it| is_meant(&it.name));
         self.list = others;
         meant.into_iter().map(|hand| hand.give_back(&*self.shared.broker)).collect()
     }

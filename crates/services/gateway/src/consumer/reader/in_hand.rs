@@ -60,7 +60,8 @@ impl InHand {
         let hidden = Hidden::new(std::mem::take(&mut fetched.aborted));
         let left = match form {
             Form::Records => {
-                let mut transcoder = Transcoder::new(fetched.batches, hidden, name.partition, track.position.offset);
+                let mut transcoder =
+                    Transcoder::new(fetched.batches, hidden, name.partition, track.position.offset);
                 (transcoder.end_offset, transcoder.epoch) = (track.end, track.position.epoch);
                 transcoder.matching = matching.map(|it| it.of_topic(name.topic.as_str()));
                 Left::Records(Box::new(transcoder))
@@ -112,7 +113,10 @@ impl InHand {
             Left::Records(transcoder) => {
                 let Transcoded { encoded, offsets, bytes, error } = transcoder.take(limits).await;
                 let records_end = offsets.last().map(|last| last.saturating_add(1));
-                (Piece { bytes, offsets, records_end, records: encoded.into(), ..self.passed() }, error)
+                (
+                    Piece { bytes, offsets, records_end, records: encoded.into(), ..self.passed() },
+                    error,
+                )
             }
             Left::Batches(form, fetched, hidden) => {
                 let (from, Limits { bytes, first_bytes, .. }) = (self.position.offset, limits);
@@ -124,7 +128,15 @@ impl InHand {
                 self.position.offset = decoded.next_offset.unwrap_or(from);
                 self.position.epoch = decoded.last_epoch.unwrap_or(self.position.epoch);
                 let records_end = decoded.batches_end.map(|end| end.0);
-                (Piece { bytes: decoded.bytes, records_end, batches: decoded.batches, ..Piece::default() }, None)
+                (
+                    Piece {
+                        bytes: decoded.bytes,
+                        records_end,
+                        batches: decoded.batches,
+                        ..Piece::default()
+                    },
+                    None,
+                )
             }
         }
     }

@@ -16,7 +16,7 @@ use thalweg_types::{Caller, ErrorCode, IsolationLevel, LeaderEpoch, Offset, Topi
 use tokio::time::{Instant, sleep};
 
 use super::gap::{Cause, Gap};
-use super::track::{Track, Stage};
+use super::track::{Stage, Track};
 use super::{Event, PAUSE, Reader, permitted};
 use crate::shared::Shared;
 
@@ -174,10 +174,12 @@ impl Logs {
         let (cause, offset) = match parted {
             _ if from < start => (Cause::Deleted, start),
             Some(offset) => (Cause::Replaced, offset.max(start)),
-            None => match self.list(name, OffsetQuery::Latest, IsolationLevel::ReadUncommitted).await? {
-                Some(end) if from > end => (Cause::BeyondEnd(end), start),
-                _ => return Ok(Found::Nothing),
-            },
+            None => {
+                match self.list(name, OffsetQuery::Latest, IsolationLevel::ReadUncommitted).await? {
+                    Some(end) if from > end => (Cause::BeyondEnd(end), start),
+                    _ => return Ok(Found::Nothing),
+                }
+            }
         };
         Ok(Found::Gap(Gap { cause, from, resume: Position::at(offset) }))
     }

@@ -87,7 +87,9 @@ async fn read_allowed(
     }
     let mut fetched = shared.broker.fetch(call).await?;
     // The permission may have been revoked during the wait.
-    for one in fetched.iter_mut().filter(|one| one.result.as_ref().is_ok_and(|it| !it.batches.is_empty())) {
+    for one in
+        fetched.iter_mut().filter(|one| one.result.as_ref().is_ok_and(|it| !it.batches.is_empty()))
+    {
         if let Err(error) = check(rights, &one.topic) {
             one.result = Err(error);
         }

@@ -70,7 +70,11 @@ pub(super) enum Doubt {
 
 impl Track {
     /// Without an id, it is of the topic that has its name when it is added.
-    pub(in crate::consumer) fn new(topic_id: Option<TopicId>, start: Start, max_bytes: usize) -> Self {
+    pub(in crate::consumer) fn new(
+        topic_id: Option<TopicId>,
+        start: Start,
+        max_bytes: usize,
+    ) -> Self {
         let position = if let Start::At(it) = start { it } else { Position::at(Offset::NONE) };
         Self {
             topic_id,
@@ -127,7 +131,12 @@ impl Track {
         self.unread_since.is_some_and(|since| since.elapsed() < FIRST_RECORD_TIME)
     }
 
-    pub(super) fn asked(&self, name: &TopicPartition, offset: Offset, max_bytes: usize) -> FetchPartition {
+    pub(super) fn asked(
+        &self,
+        name: &TopicPartition,
+        offset: Offset,
+        max_bytes: usize,
+    ) -> FetchPartition {
         let wanted = Wanted { offset, max_bytes, reader_epoch: self.reader_epoch };
         FetchPartition { topic: name.topic.clone(), partition: name.partition, wanted }
     }
@@ -156,14 +165,20 @@ impl Track {
     /// Learns from an answer that has raised no doubt.
     pub(super) fn note(&mut self, fetched: &Fetched, isolation: IsolationLevel) {
         let position = &mut self.position;
-        if position.erased_to == Offset::NONE || position.offset == Offset::ZERO || self.unread_since.is_some() {
+        if position.erased_to == Offset::NONE
+            || position.offset == Offset::ZERO
+            || self.unread_since.is_some()
+        {
             position.erased_to = fetched.applied_to();
         } else if !fetched.batches.is_empty() {
             // Each replica compacts for itself, so this one may still have records that the first had removed.
             position.erased_to = position.erased_to.min(fetched.applied_to());
         }
         // A reader that begins at the end has read no record, but it would skip those that replace the ones before it.
-        if position.epoch == LeaderEpoch::NONE && position.offset >= fetched.readable_end(isolation) && position.offset > Offset::ZERO {
+        if position.epoch == LeaderEpoch::NONE
+            && position.offset >= fetched.readable_end(isolation)
+            && position.offset > Offset::ZERO
+        {
             position.epoch = fetched.last_epoch;
         }
     }

@@ -81,14 +81,19 @@ impl Page {
         let is_crowded = self.held_bytes() - self.found_bytes() > self.terms.bytes_max;
         self.ranges.values_mut().for_each(|range| range.is_chosen = false);
         let is_due = |it: &&mut Range| {
-            !is_done && it.is_open() && !it.is_at_end() && rank_max.is_none_or(|max| it.frontier < Some(max))
+            !is_done
+                && it.is_open()
+                && !it.is_at_end()
+                && rank_max.is_none_or(|max| it.frontier < Some(max))
         };
         let mut due: Vec<_> = self.ranges.values_mut().filter(is_due).collect();
         due.sort_by_key(|it| (it.window_bytes().is_none(), it.frontier, it.turn));
         let mut bytes = 0;
         for range in due {
             // An unordered search asks for all ranges, and the brokers fill the fetch from those that have records.
-            range.is_chosen = bytes == 0 || (bytes < round_bytes && !is_crowded) || self.terms.order == Order::AsRead;
+            range.is_chosen = bytes == 0
+                || (bytes < round_bytes && !is_crowded)
+                || self.terms.order == Order::AsRead;
             bytes += range.fetch_bytes;
         }
         bytes > 0
@@ -96,30 +101,46 @@ impl Page {
 
     /// Chooses the ranges that wait for new records. Returns whether there is any.
     pub(super) fn choose_ends(&mut self) -> bool {
-        self.ranges.values_mut().for_each(|range| range.is_chosen = range.is_open() && range.is_at_end());
+        self.ranges
+            .values_mut()
+            .for_each(|range| range.is_chosen = range.is_open() && range.is_at_end());
         self.ranges.values().any(|range| range.is_chosen)
     }
 
     pub(super) fn take(&mut self, mut piece: Piece) -> Result<(), Error> {
         let proto::FetchedPartition { ref topic, partition, next_offset, .. } = piece.answer;
-        let name = TopicPartition { topic: convert::topic_name(topic)?, partition: convert::partition(partition)? };
+        let name = TopicPartition {
+            topic: convert::topic_name(topic)?,
+            partition: convert::partition(partition)?,
+        };
         self.response.read_bytes += piece.scanned.bytes as u64;
         if self.is_done() {
             return Ok(());
         }
         self.response.undecided_records += piece.scanned.undecided_count;
         if self.response.undecided_reason.is_empty() {
-            self.response.undecided_reason = piece.scanned.undecided_reason.take().unwrap_or_default();
+            self.response.undecided_reason =
+                piece.scanned.undecided_reason.take().unwrap_or_default();
         }
         // The records are copied, so that one small match does not keep a whole piece in memory.
-        let records = proto::FetchedPartition::decode(&piece.records[..]).map_err(|_| ErrorCode::UnknownServerError)?.records;
+        let records = proto::FetchedPartition::decode(&piece.records[..])
+            .map_err(|_| ErrorCode::UnknownServerError)?
+            .records;
         let mut decoded = std::mem::take(&mut piece.scanned.decoded).into_iter();
         let found = |record: proto::Record| {
-            let [decoded_key, decoded_value] = decoded.next().unwrap_or_default().map(|it| it.map(registry::on_the_wire));
-            let json_bytes = decoded_key.iter().chain(&decoded_value).map(|it| it.json.len() + it.problem.len());
+            let [decoded_key, decoded_value] =
+                decoded.next().unwrap_or_default().map(|it| it.map(registry::on_the_wire));
+            let json_bytes =
+                decoded_key.iter().chain(&decoded_value).map(|it| it.json.len() + it.problem.len());
             let bytes = decode::charged_bytes(&record) + json_bytes.sum::<usize>() + topic.len();
             let (offset, rank) = (record.offset, self.terms.order.rank(record.timestamp_ms));
-            let record = proto::FoundRecord { topic: topic.clone(), partition, record: Some(record), decoded_key, decoded_value };
+            let record = proto::FoundRecord {
+                topic: topic.clone(),
+                partition,
+                record: Some(record),
+                decoded_key,
+                decoded_value,
+            };
             Found { record, offset, rank, bytes }
         };
         let (found, range) = (records.into_iter().map(found).collect(), &mut self.ranges[&name]);
@@ -130,7 +151,13 @@ impl Page {
         let count_before = range.found.len();
         self.turns += 1;
         range.turn = self.turns;
-        range.take(found, next_offset, &piece.scanned, &self.terms, self.rank_max.unwrap_or(i64::MAX));
+        range.take(
+            found,
+            next_offset,
+            &piece.scanned,
+            &self.terms,
+            self.rank_max.unwrap_or(i64::MAX),
+        );
         if range.found.len() > count_before {
             self.trim();
         }
@@ -139,12 +166,19 @@ impl Page {
 
     pub(super) fn into_response(mut self) -> proto::SearchResponse {
         let (order, searched_offsets) = (self.merge(), self.searched_offsets());
-        let mut found: Vec<_> = self.ranges.values_mut().map(|it| std::mem::take(&mut it.found).into_iter()).collect();
+        let mut found: Vec<_> =
+            self.ranges.values_mut().map(|it| std::mem::take(&mut it.found).into_iter()).collect();
         let records = order.into_iter().filter_map(|index| Some(found[index].next()?.record));
         // The next call begins with the ranges that have waited longest.
         self.ranges.sort_by(|_, one, _, other| one.turn.cmp(&other.turn));
-        let remaining = self.ranges.iter().filter_map(|(name, range)| range.remaining(name)).collect();
-        proto::SearchResponse { records: records.collect(), remaining, searched_offsets, ..self.response }
+        let remaining =
+            self.ranges.iter().filter_map(|(name, range)| range.remaining(name)).collect();
+        proto::SearchResponse {
+            records: records.collect(),
+            remaining,
+            searched_offsets,
+            ..self.response
+        }
     }
 
     /// Lowers the page's limit on bytes to what `lower` makes of it.
@@ -184,7 +218,8 @@ impl Page {
             let range = &self.ranges[index];
             range.found.get(place).map(|found| Reverse((found.rank, index, place)))
         };
-        let mut heads: BinaryHeap<_> = (0..self.ranges.len()).filter_map(|it| head(it, 0)).collect();
+        let mut heads: BinaryHeap<_> =
+            (0..self.ranges.len()).filter_map(|it| head(it, 0)).collect();
         let (mut order, mut bytes) = (Vec::new(), 0);
         while let Some(Reverse((_, index, place))) = heads.pop() {
             bytes += self.ranges[index].found[place].bytes;

@@ -78,7 +78,11 @@ impl Range {
             is_chosen: false,
             window: None,
             window_offsets: terms.records_max.min(16) as i64,
-            fetch_bytes: if terms.order == Order::AsRead { FETCH_BYTES_MAX } else { FETCH_BYTES_MIN },
+            fetch_bytes: if terms.order == Order::AsRead {
+                FETCH_BYTES_MAX
+            } else {
+                FETCH_BYTES_MIN
+            },
             frontier: None,
             found: Vec::new(),
             found_bytes: 0,
@@ -132,7 +136,14 @@ impl Range {
     }
 
     /// Takes the matches from where [`Self::aim`] has pointed up to `next`. Those of a higher rank than `rank_max` have no room on the page.
-    pub(super) fn take(&mut self, found: Vec<Found>, next: i64, scanned: &Scanned, terms: &Terms, rank_max: i64) {
+    pub(super) fn take(
+        &mut self,
+        found: Vec<Found>,
+        next: i64,
+        scanned: &Scanned,
+        terms: &Terms,
+        rank_max: i64,
+    ) {
         self.fetch_bytes = (4 * self.fetch_bytes).min(FETCH_BYTES_MAX);
         let ranks = scanned.timestamps.map(|times| times.map(|it| terms.order.rank(it)));
         let ranks = ranks.or_else(|| Some([found.first()?.rank, found.last()?.rank]));
@@ -142,7 +153,9 @@ impl Range {
             return self.add(found.into_iter(), rank_max);
         }
         let start = self.next_start();
-        let window = self.window.get_or_insert_with(|| Window { offsets: start..start, ..Window::default() });
+        let window = self
+            .window
+            .get_or_insert_with(|| Window { offsets: start..start, ..Window::default() });
         window.offsets.end = next;
         window.rank = window.rank.or(ranks.map(|[first, _]| first));
         window.read_bytes += scanned.bytes;
@@ -151,13 +164,16 @@ impl Range {
         window.found.extend(found);
         // The window loses its beginning if that can have no place on the page.
         while let Some(first) = window.found.front()
-            && (window.found.len() > terms.records_max || window.found_bytes - first.bytes >= terms.bytes_max)
+            && (window.found.len() > terms.records_max
+                || window.found_bytes - first.bytes >= terms.bytes_max)
         {
             (window.offsets.start, window.rank) = (first.offset + 1, None);
             window.found_bytes -= first.bytes;
             window.found.pop_front();
         }
-        let Some(window) = self.window.take_if(|window| window.offsets.end >= self.left.end) else { return };
+        let Some(window) = self.window.take_if(|window| window.offsets.end >= self.left.end) else {
+            return;
+        };
         if window.read_bytes < WINDOW_BYTES_MAX && window.time < SLICE_TIME {
             self.window_offsets = self.window_offsets.saturating_mul(4);
         }

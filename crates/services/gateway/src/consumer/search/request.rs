@@ -66,11 +66,7 @@ pub(super) fn check(
     };
     let records_max = or_default("max_records", request.max_records, RECORDS_DEFAULT, RECORDS_MAX)?;
     let bytes_max = fetch::bytes_or("max_bytes", request.max_bytes, fetch::ANSWER_BYTES_DEFAULT)?;
-    let terms = Terms {
-        order,
-        records_max: records_max as usize,
-        bytes_max: bytes_max as usize,
-    };
+    let terms = Terms { order, records_max: records_max as usize, bytes_max: bytes_max as usize };
     if request.ranges.is_empty() && !request.topic.is_empty() {
         let topic = convert::topic_name(&request.topic)?;
         reader::check_right(shared.rights(context)?, &topic)?;
@@ -85,16 +81,23 @@ pub(super) fn check(
     Ok((options, Page::new(terms, ranges)))
 }
 
-fn ranges(given: Vec<proto::SearchRange>, terms: &Terms) -> Result<IndexMap<TopicPartition, Range>, Error> {
+fn ranges(
+    given: Vec<proto::SearchRange>,
+    terms: &Terms,
+) -> Result<IndexMap<TopicPartition, Range>, Error> {
     convert::some_but_at_most("ranges", given.len(), fetch::PARTITIONS_MAX)?;
     let mut ranges = IndexMap::with_capacity(given.len());
     for one in given {
-        let (topic, partition) = (convert::topic_name(&one.topic)?, convert::partition(one.partition)?);
+        let (topic, partition) =
+            (convert::topic_name(&one.topic)?, convert::partition(one.partition)?);
         let name = TopicPartition { topic, partition };
         if one.start_offset < 0 || one.end_offset.is_some_and(|end| end < 0) {
             return Err(Error::invalid_request(format!("an offset of {name} is negative")));
         }
-        if ranges.insert(name.clone(), Range::new(one.start_offset, one.end_offset, terms)).is_some() {
+        if ranges
+            .insert(name.clone(), Range::new(one.start_offset, one.end_offset, terms))
+            .is_some()
+        {
             return Err(Error::invalid_request(format!("{name} is listed twice")));
         }
     }

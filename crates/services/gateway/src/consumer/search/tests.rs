@@ -7,7 +7,9 @@ use proptest::prelude::*;
 use thalweg_filter::{Decoders, Filter};
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_record::{BatchBuilder, BatchHeader};
-use thalweg_types::{CompressionType, Offset, PartitionIndex, Timestamp, TopicName, TopicPartition};
+use thalweg_types::{
+    CompressionType, Offset, PartitionIndex, Timestamp, TopicName, TopicPartition,
+};
 
 use super::page::{Order, Page, Terms};
 use super::range::Range;
@@ -61,17 +63,27 @@ impl Log {
     }
 
     /// What a reader makes of so many batches.
-    fn piece(&self, partition: i32, offsets: std::ops::Range<Offset>, count: usize, limits: decode::Limits) -> Piece {
+    fn piece(
+        &self,
+        partition: i32,
+        offsets: std::ops::Range<Offset>,
+        count: usize,
+        limits: decode::Limits,
+    ) -> Piece {
         assert!((self.start..self.end).contains(&offsets.start.0));
-        let is_behind = |it: &&Bytes| BatchHeader::parse(it).expect("valid").next_offset() <= offsets.start;
+        let is_behind =
+            |it: &&Bytes| BatchHeader::parse(it).expect("valid").next_offset() <= offsets.start;
         let batches = self.batches.iter().skip_while(is_behind).take(count).cloned().collect();
-        let mut transcoder = Transcoder::new(batches, Hidden::default(), PartitionIndex(partition), offsets.start);
+        let mut transcoder =
+            Transcoder::new(batches, Hidden::default(), PartitionIndex(partition), offsets.start);
         let filter = Arc::new(Filter::new(None, "wanted", "").expect("valid"));
-        transcoder.matching = Some(Matching { filter, decoders: Decoders::default(), decodes: false });
+        transcoder.matching =
+            Some(Matching { filter, decoders: Decoders::default(), decodes: false });
         transcoder.end_offset = offsets.end;
         let records = transcoder.take_here(limits).encoded.into();
         let (topic, next_offset) = ("t".to_owned(), transcoder.next_offset.0);
-        let answer = proto::FetchedPartition { topic, partition, next_offset, ..Default::default() };
+        let answer =
+            proto::FetchedPartition { topic, partition, next_offset, ..Default::default() };
         Piece { answer, records, scanned: transcoder.scanned, ..Piece::default() }
     }
 }
@@ -91,7 +103,8 @@ fn call(logs: &[Log], ranges: &[proto::SearchRange], limits: Limits) -> proto::S
         range.take_bounds(log.start..log.end);
     }
     while !(is_hurried && page.searched_offsets() > 0) && page.choose(40_000) {
-        let limits = decode::Limits { bytes: 500, first_bytes: 500, count: page.piece_records_max() };
+        let limits =
+            decode::Limits { bytes: 500, first_bytes: 500, count: page.piece_records_max() };
         let piece = |(name, range): (&TopicPartition, &Range)| {
             let partition = name.partition.0;
             Some(logs[partition as usize].piece(partition, range.aim()?.0, batches_max, limits))

@@ -12,7 +12,7 @@ use thalweg_types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 use super::options::{Options, Reset};
-use crate::consumer::reader::{Track, Start};
+use crate::consumer::reader::{Start, Track};
 use crate::convert;
 use crate::convert::Name;
 use crate::groups::offsets::{self, Starts, TopicIds};
@@ -65,7 +65,8 @@ impl Assigned {
     }
 
     fn ask(&self) -> BoxFuture<'static, Result<(Starts, TopicIds), Error>> {
-        let (shared, options, pause) = (Arc::clone(&self.shared), Arc::clone(&self.options), self.pause);
+        let (shared, options, pause) =
+            (Arc::clone(&self.shared), Arc::clone(&self.options), self.pause);
         let mut names: Vec<Name> = self.waiting.keys().cloned().collect();
         async move {
             if !pause.is_zero() {
@@ -73,30 +74,45 @@ impl Assigned {
             }
             // A topic that stays deleted is taken from the member by the coordinator.
             let (image, mut ids) = (shared.feed.image(), TopicIds::default());
-            names.retain(|(topic, _)| image.topic(topic).map(|it| ids.0.insert(topic.clone(), it.id)).is_some());
+            names.retain(|(topic, _)| {
+                image.topic(topic).map(|it| ids.0.insert(topic.clone(), it.id)).is_some()
+            });
             if names.is_empty() {
                 return Ok((Starts::default(), ids));
             }
             let deadline = Deadline::at(Instant::now() + COMMITTED_WAIT_MAX);
             let context = CallContext::new(Arc::clone(&options.client.caller), deadline);
             // The previous owner's transaction may be about to commit a later offset: such a partition is asked for again.
-            Ok((offsets::starts(&shared, &options.group, Some(names), &ids, true, &context).await?, ids))
+            Ok((
+                offsets::starts(&shared, &options.group, Some(names), &ids, true, &context).await?,
+                ids,
+            ))
         }
         .boxed()
     }
 
-    fn take(&mut self, Starts { kept, added }: Starts, ids: &TopicIds) -> Result<Vec<(TopicPartition, Track)>, Error> {
+    fn take(
+        &mut self,
+        Starts { kept, added }: Starts,
+        ids: &TopicIds,
+    ) -> Result<Vec<(TopicPartition, Track)>, Error> {
         let mut tracks = Vec::new();
         for (name, kept) in kept.into_iter().filter(|(_, kept)| !kept.as_ref().is_err_and(passes)) {
             let Some(reset) = self.waiting.remove(&name) else { continue };
             let start = match (kept?, reset) {
                 // Nobody has noted how far tombstones were erased when the group began.
-                (Some(it), _) => {
-                    Start::At(Position { offset: Offset(it.offset), epoch: LeaderEpoch(it.leader_epoch), erased_to: Offset::ZERO })
+                (Some(it), _) => Start::At(Position {
+                    offset: Offset(it.offset),
+                    epoch: LeaderEpoch(it.leader_epoch),
+                    erased_to: Offset::ZERO,
+                }),
+                (None, Reset::Latest) if !added.contains(&name) => {
+                    Start::Query(OffsetQuery::Latest)
                 }
-                (None, Reset::Latest) if !added.contains(&name) => Start::Query(OffsetQuery::Latest),
                 (None, Reset::Earliest | Reset::Latest) => Start::Query(OffsetQuery::Earliest),
-                (None, Reset::Refuse) => return Err(self.options.refusal(format_args!("{}-{}", name.0, name.1))),
+                (None, Reset::Refuse) => {
+                    return Err(self.options.refusal(format_args!("{}-{}", name.0, name.1)));
+                }
             };
             let track = Track::new(ids.0.get(&name.0).copied(), start, usize::MAX);
             let (topic, partition) = (convert::topic_name(&name.0)?, convert::partition(name.1)?);

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::options::Options;
 use super::slots::Slots;
 use crate::convert::Name;
-use crate::groups::offsets::{self, Member, GroupOffset, TopicIds};
+use crate::groups::offsets::{self, GroupOffset, Member, TopicIds};
 use crate::shared::Shared;
 
 const COMMIT_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -47,7 +47,9 @@ impl Commit {
             let deadline = Deadline::at(Instant::now() + COMMIT_WAIT_MAX);
             let (group, client) = (&options.group, options.client.clone());
             let names: Vec<_> = asked.keys().cloned().collect();
-            match offsets::commit_by_id(&shared, group, client, member, (asked, &ids), deadline).await {
+            match offsets::commit_by_id(&shared, group, client, member, (asked, &ids), deadline)
+                .await
+            {
                 Err(error) if passes(&error) => {
                     Ok(names.into_iter().map(|name| (name, Err(error.clone()))).collect())
                 }

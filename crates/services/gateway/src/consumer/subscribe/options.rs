@@ -164,7 +164,9 @@ impl Options {
     /// The error of [`Reset::Refuse`].
     pub(super) fn refusal(&self, what: impl std::fmt::Display) -> Error {
         let group = convert::shown(&self.group);
-        let message = format!("offset_reset is OFFSET_RESET_NONE, and group {group:?} has no valid offset for {what}");
+        let message = format!(
+            "offset_reset is OFFSET_RESET_NONE, and group {group:?} has no valid offset for {what}"
+        );
         Error::new(ErrorCode::OffsetOutOfRange, message).not_applied()
     }
 

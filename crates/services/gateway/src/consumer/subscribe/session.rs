@@ -349,7 +349,8 @@ impl Session {
                 Ok(())
             }
             Change::Revoke(number, names) => {
-                let unplaced: BTreeSet<_> = names.iter().filter(|name| !self.slots.has(name)).collect();
+                let unplaced: BTreeSet<_> =
+                    names.iter().filter(|name| !self.slots.has(name)).collect();
                 self.drop_partitions(|name| unplaced.contains(name));
                 self.tell_untold(|_| true)?;
                 self.slots.revoke(&names);

@@ -357,7 +357,10 @@ mod tests {
         slots.committed(&name(0), &GroupOffset::at(40));
         slots.committed(&name(2), &GroupOffset::at(30));
         assert!(!slots.is_held_up());
-        assert!(slots.wanted(&name(0)) == Some(Offset(40)) && slots.wanted(&name(2)) == Some(Offset(30)));
+        assert!(
+            slots.wanted(&name(0)) == Some(Offset(40))
+                && slots.wanted(&name(2)) == Some(Offset(30))
+        );
     }
 
     #[test]
@@ -389,7 +392,10 @@ mod tests {
             slots.hold(&name(0), &[10, 11, 12, 13, 14, 15], true);
             slots.finish(vec![(name(0), 11), (name(0), 14)]).unwrap();
             slots.seek(&name(0), offset);
-            assert_eq!((slots.wanted(&name(0)), slots.to_commit()), (Some(Offset(offset)), BTreeMap::new()));
+            assert_eq!(
+                (slots.wanted(&name(0)), slots.to_commit()),
+                (Some(Offset(offset)), BTreeMap::new())
+            );
             let before = [10, 12, 13, 15].into_iter().filter(|it| *it < offset);
             slots.finish(before.map(|it| (name(0), it)).collect()).unwrap();
             assert_eq!(slots.to_commit(), BTreeMap::from([(name(0), GroupOffset::at(offset))]));

@@ -71,7 +71,11 @@ impl Unfinished {
 
     /// Forgets the records from `offset` on. Returns the offset after the last unfinished one that remains.
     pub(super) fn forget_from(&mut self, offset: i64) -> Option<i64> {
-        let last = self.runs.iter().rfind(|(_, run)| run.start < offset).map(|(end, _)| offset.min(*end) - 1);
+        let last = self
+            .runs
+            .iter()
+            .rfind(|(_, run)| run.start < offset)
+            .map(|(end, _)| offset.min(*end) - 1);
         match last {
             Some(last) => self.forget_after(last),
             None => *self = Self::default(),

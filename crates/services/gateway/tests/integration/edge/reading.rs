@@ -40,7 +40,9 @@ impl Read {
     /// The records of one response, each as its partition and value, such as `0a`.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<String>>, Status> {
         let response = timeout(PATIENCE, self.responses.message()).await.expect("in time")?;
-        let Some(proto::ReadResponse { records, cursor, caught_up, .. }) = response else { return Ok(None) };
+        let Some(proto::ReadResponse { records, cursor, caught_up, .. }) = response else {
+            return Ok(None);
+        };
         assert!(!cursor.is_empty());
         (self.cursor, self.has_caught_up) = (cursor, caught_up);
         let text = |it: proto::Record| {
@@ -113,7 +115,11 @@ async fn a_topic_is_read_to_the_end_that_it_had_and_goes_on_from_any_cursor() {
     produce(&rig, 3, &["e"]).await;
     let start = proto::OffsetSpec::Latest.into();
     assert_eq!(read(&rig, proto::ReadRequest { start, ..after(&stream.cursor) }).await.0, ["3e"]);
-    assert_eq!(read(&rig, after("0:1,1:0,2:2")).await.0, ["0b", "3e"], "a cursor as people write it");
+    assert_eq!(
+        read(&rig, after("0:1,1:0,2:2")).await.0,
+        ["0b", "3e"],
+        "a cursor as people write it"
+    );
     assert_eq!(
         read(&rig, proto::ReadRequest { partitions: vec![2, 2], ..orders() }).await.0,
         all[2..]
@@ -192,10 +198,17 @@ async fn a_follower_says_when_it_has_sent_what_the_topic_had_and_a_filter_moves_
     assert_eq!(seen, ["0tea", "0tea", "1tea"]);
     assert!(read(&rig, after(&stream.cursor)).await.0.is_empty());
     produce(&rig, 1, &["milk", "tea"]).await;
-    assert_eq!((stream.next_records().await, stream.has_caught_up), (vec!["1tea".to_owned()], true));
+    assert_eq!(
+        (stream.next_records().await, stream.has_caught_up),
+        (vec!["1tea".to_owned()], true)
+    );
 
-    let filter = Some(proto::RecordFilter { expression: "value.".to_owned(), ..Default::default() });
-    assert_refused(&refusal(&rig, proto::ReadRequest { filter, ..orders() }).await, ErrorCode::InvalidRequest);
+    let filter =
+        Some(proto::RecordFilter { expression: "value.".to_owned(), ..Default::default() });
+    assert_refused(
+        &refusal(&rig, proto::ReadRequest { filter, ..orders() }).await,
+        ErrorCode::InvalidRequest,
+    );
 }
 
 #[tokio::test]

@@ -11,7 +11,8 @@ use thalweg_testkit::failover::Trickle;
 use thalweg_testkit::members::Member;
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{
-    Client, Cluster, Library, MachineFaults, Operator, Rate, Server, Shape, assert_in_time, finish, wait_until,
+    Client, Cluster, Library, MachineFaults, Operator, Rate, Server, Shape, assert_in_time, finish,
+    wait_until,
 };
 
 const DAY: i64 = 86_400;
@@ -132,7 +133,10 @@ impl Stage {
         );
         // Only `make soak` has the optimised server, and bounds the pause.
         let is_short = waited.max(silences[0]).as_secs() < 15;
-        assert_in_time!(is_short || Rate::for_program() == Rate::Tenth, "{party}: {waited:?}, {silences:?}");
+        assert_in_time!(
+            is_short || Rate::for_program() == Rate::Tenth,
+            "{party}: {waited:?}, {silences:?}"
+        );
         let named =
             format!("clock of {}", party.to_string().split('-').next().expect("it has a role"));
         wait_until("doctor names it", || doctor(cluster).contains(&named));

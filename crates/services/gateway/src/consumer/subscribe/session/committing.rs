@@ -115,7 +115,11 @@ impl Session {
         };
         let (image, mut ids) = (self.shared.feed.image(), TopicIds::default());
         positions.retain(|name, position| {
-            let Some((id, track)) = self.track(name).and_then(|track| Some((track.topic_id?, track))) else { return false };
+            let Some((id, track)) =
+                self.track(name).and_then(|track| Some((track.topic_id?, track)))
+            else {
+                return false;
+            };
             position.leader_epoch = track.position.epoch.0;
             // The offsets of a deleted topic are gone with it.
             let is_current = image.topic(&name.0).is_some_and(|topic| topic.id == id);

@@ -58,13 +58,17 @@ impl Session {
         });
         if !anew.is_empty() {
             self.reader.retain(|partition| anew.binary_search(&name_of(partition)).is_err());
-            self.assigned.add(anew, if self.options.reset == Reset::Refuse { Reset::Refuse } else { Reset::Earliest });
+            self.assigned.add(
+                anew,
+                if self.options.reset == Reset::Refuse { Reset::Refuse } else { Reset::Earliest },
+            );
         }
         // The events come first, or the reader would be sent back to where it has just found a gap.
         if !self.reader.has_events() && std::mem::take(&mut self.must_steer) {
             self.reader.steer(|partition| {
                 let name = name_of(partition);
-                let next = self.slots.wanted(&name).filter(|_| !self.detours.contains_key(&name))?;
+                let next =
+                    self.slots.wanted(&name).filter(|_| !self.detours.contains_key(&name))?;
                 Some((next..Offset::MAX, usize::MAX))
             });
         }
@@ -119,13 +123,22 @@ impl Session {
         let resume = match (gap.cause, self.options.reset) {
             // A missed tombstone leaves the offset as valid as it was.
             (Cause::Erased, _) => gap.resume,
-            (_, Reset::Refuse) => return Err(self.options.refusal(format_args!("{partition}: {gap}"))),
-            (Cause::BeyondEnd(end), reset) if reset == Reset::Latest || self.slots.is_sought(&name) => Position::at(end),
+            (_, Reset::Refuse) => {
+                return Err(self.options.refusal(format_args!("{partition}: {gap}")));
+            }
+            (Cause::BeyondEnd(end), reset)
+                if reset == Reset::Latest || self.slots.is_sought(&name) =>
+            {
+                Position::at(end)
+            }
             _ => gap.resume,
         };
         self.detours.insert(name, Detour::To(resume));
         let message = format!("{partition}: {gap}. Reading goes on at offset {}", resume.offset);
-        tracing::info!(group = self.options.group, "a log has changed under a subscriber: {message}");
+        tracing::info!(
+            group = self.options.group,
+            "a log has changed under a subscriber: {message}"
+        );
         self.warn(message)
     }
 
@@ -165,5 +178,8 @@ fn name_of(partition: &TopicPartition) -> Name {
 }
 
 fn partition_of((topic, partition): &Name) -> Option<TopicPartition> {
-    Some(TopicPartition { topic: TopicName::new(topic).ok()?, partition: PartitionIndex(*partition) })
+    Some(TopicPartition {
+        topic: TopicName::new(topic).ok()?,
+        partition: PartitionIndex(*partition),
+    })
 }

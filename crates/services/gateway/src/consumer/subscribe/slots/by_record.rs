@@ -218,7 +218,11 @@ mod tests {
         finish(&mut slots, (11..100_000).step_by(2));
         assert_eq!((slots.run_count(), acknowledged(&slots)), (RUNS_MAX, 10));
         finish(&mut slots, (10..100_000).step_by(2));
-        assert_eq!(slots.wanted(&name(0)), Some(Offset(80_010)), "the later records are sent again");
+        assert_eq!(
+            slots.wanted(&name(0)),
+            Some(Offset(80_010)),
+            "the later records are sent again"
+        );
         assert_eq!(acknowledged(&slots), 80_010);
     }
 

@@ -11,7 +11,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, SecureServer};
-use thalweg_testkit::{Rate, Running, assert_in_time, finish, sample_program, wait_repeatable, wait_until};
+use thalweg_testkit::{
+    Rate, Running, assert_in_time, finish, sample_program, wait_repeatable, wait_until,
+};
 
 use super::LANGUAGES;
 
@@ -101,7 +103,11 @@ fn every_sample_goes_on_when_its_connection_goes_silent() {
             }
             println!("{} had {value:?} after {:.1?}", stage.language, began.elapsed());
             let is_short = count == 1 || began.elapsed() < SILENCE_MAX;
-            assert_in_time!(is_short || Rate::for_program() == Rate::Tenth, "{:?}", began.elapsed());
+            assert_in_time!(
+                is_short || Rate::for_program() == Rate::Tenth,
+                "{:?}",
+                began.elapsed()
+            );
             relay.silences.fetch_add(1, Ordering::Relaxed);
         }
     });
