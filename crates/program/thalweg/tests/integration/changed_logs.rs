@@ -33,7 +33,8 @@ fn by_kafka(server: &Server) -> String {
 /// A reader that has printed the values 0 to 4, and is stopped so that it cannot see the topic missing.
 fn stopped_reader(shell: &Shell, flags: &str, log: &Path) -> Watched {
     let mut command = shell.command(&format!("consume t {flags}"));
-    command.stdout(File::options().create(true).append(true).open(log).unwrap());
+    command
+        .stdout(File::options().create(true).append(true).open(log).expect("the folder is ours"));
     let mut reader = Watched::start_logged(flags, &mut command, log);
     reader.allow_exit();
     wait_until("the old records are read", || reader.log().contains("4\n"));

@@ -26,7 +26,7 @@ const RECORDS_PER_CALL: u32 = 10_000;
 pub(crate) async fn records(visit: Visit) -> Result<Response, Problem> {
     let permit = live::place(&visit.shared)?;
     let topic = topic::describe(&visit).await?;
-    let query::Ranges { open, failures } = query::ranges(&visit, &topic).await?;
+    let query::Ranges { open, failures, .. } = query::ranges(&visit, &topic).await?;
     failures.into_iter().next().map_or(Ok(()), Err)?;
     let format = Format::named(visit.text("format"), Table::of(&visit.address)?.fields)?;
     let (first, left) = part(&visit, &format, open).await?;
