@@ -45,9 +45,10 @@ pub(crate) async fn open<Q, T: Send + 'static>(
 ) -> Result<Response<Responses<T>>, Status> {
     let (context, room) = (context_of(&request), Room::of(&request));
     let mut responses = start(request, context, room.clone()).peekable();
+    let refusal = Pin::new(&mut responses).next_if(Result::is_err);
     tokio::select! {
         biased;
-        refusal = Pin::new(&mut responses).next_if(Result::is_err) => drop(refusal.transpose()?),
+        refusal = refusal => drop(refusal.transpose()?),
         () = room.accepted() => {}
         () = sleep(HEADERS_WAIT_MAX) => {}
     }
