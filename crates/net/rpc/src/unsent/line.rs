@@ -108,8 +108,8 @@ mod tests {
         waiting.retain(|(number, _)| Some(*number) != gives_up);
         let (mut order, mut back) = (Vec::new(), None);
         while order.len() < turns {
-            waiting.extend(back.take().map(|(number, ticket)| join(number, ticket)));
             drop(front.take());
+            waiting.extend(back.take().map(|(number, ticket)| join(number, ticket)));
             waiting.retain_mut(|(number, call)| {
                 let Some((place, ticket)) = call.now_or_never() else { return true };
                 back = returns(*number).then_some((*number, Ticket { since: None, ..ticket }));
