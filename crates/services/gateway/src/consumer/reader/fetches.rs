@@ -286,7 +286,8 @@ impl Reader {
         let fetches = &mut self.fetches;
         (fetches.served_count, fetches.is_idle) = (self.hands.list.len(), last_served.is_none());
         if self.terms.is_stream {
-            fetches.turn = passed_over.or(last_served.map(|it| it + 1)).unwrap_or(fetches.turn);
+            fetches.turn =
+                passed_over.or_else(|| last_served.map(|it| it + 1)).unwrap_or(fetches.turn);
         }
         if fetches.is_idle {
             self.events.push_back(Event::Idle);

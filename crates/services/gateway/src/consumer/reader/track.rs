@@ -148,7 +148,8 @@ impl Track {
         let first = fetched.batches.iter().find_map(|it| BatchHeader::parse(it).ok());
         let is_last = is_thorough || offset >= fetched.high_watermark;
         let next = first.map(|it| it.leader_epoch);
-        let next = next.or(Some(fetched.last_epoch).filter(|last| is_last && *last > epoch));
+        let next =
+            next.or_else(|| Some(fetched.last_epoch).filter(|last| is_last && *last > epoch));
         if let Some(next) = next.filter(|next| ![epoch, self.checked_epoch].contains(next))
             && epoch != LeaderEpoch::NONE
         {

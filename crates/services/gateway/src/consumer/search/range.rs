@@ -157,7 +157,7 @@ impl Range {
             .window
             .get_or_insert_with(|| Window { offsets: start..start, ..Window::default() });
         window.offsets.end = next;
-        window.rank = window.rank.or(ranks.map(|[first, _]| first));
+        window.rank = window.rank.or_else(|| ranks.map(|[first, _]| first));
         window.read_bytes += scanned.bytes;
         window.time += scanned.time;
         window.found_bytes += found.iter().map(|it| it.bytes).sum::<usize>();
@@ -177,7 +177,8 @@ impl Range {
         if window.read_bytes < WINDOW_BYTES_MAX && window.time < SLICE_TIME {
             self.window_offsets = self.window_offsets.saturating_mul(4);
         }
-        self.frontier = window.rank.or(window.found.front().map(|it| it.rank)).or(self.frontier);
+        self.frontier =
+            window.rank.or_else(|| window.found.front().map(|it| it.rank)).or(self.frontier);
         self.left.end = window.offsets.start.clamp(self.left.start, self.left.end);
         self.add(window.found.into_iter().rev(), rank_max);
     }
