@@ -68,7 +68,8 @@ fn each_rule_finds_its_planted_bug() {
     ] {
         let _plant = Plant::new(bug);
         let find = |seed| Some((seed, run_seed(seed).violation.filter(|it| it.0 == rule)?.1));
-        let (seed, what) = (1..=BUG_SEEDS_MAX).find_map(find).expect(bug.meaning());
-        println!("{}: seed {seed}: {what}", bug.name());
+        let found = (1..=BUG_SEEDS_MAX).find_map(find);
+        println!("{}: {found:?}", bug.name());
+        assert!(found.is_some(), "not found: {}", bug.meaning());
     }
 }

@@ -110,12 +110,12 @@ impl Client {
     ) -> Result<T, End> {
         let mut answer = pin!(answer);
         loop {
-            let (began, was_due) = (Instant::now(), self.due());
+            let (began, was_due) = (Instant::now(), self.due().is_some());
             if began >= self.call.cancel_at || self.is_done(&self.world.lock()) {
                 return Err(End::Cancelled);
             }
             let answer = timeout(LOOK_PAUSE, &mut answer).await;
-            match was_due.and(self.due()) {
+            match self.due().filter(|_| was_due) {
                 Some(due) if self.call.waited > WAIT_MAX => {
                     let what = format!("has waited {WAIT_MAX:?} for {due}");
                     return Err(End::Broke((Rule::ServedInTime, what)));

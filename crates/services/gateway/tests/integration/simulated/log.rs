@@ -94,7 +94,7 @@ impl Log {
         }
         let first = self.end;
         self.push(builder.finish().unwrap());
-        self.open_from = self.open_from.or(is_transactional.then_some(first));
+        self.open_from = self.open_from.or_else(|| is_transactional.then_some(first));
     }
 
     /// Returns whether one was open.

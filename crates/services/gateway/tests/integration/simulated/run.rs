@@ -40,7 +40,8 @@ const BUDGET_BYTES: usize = 256 << 10;
 /// Not quite enough for all clients at once.
 const CALLS_BYTES: usize = (CLIENTS - 2) * (16 << 10);
 /// Checking and counting are two steps, so each thread may exceed the budget by one message.
-const ALLOWANCE_BYTES: usize = VALUE_BYTES_MAX.max(MESSAGE_BYTES_MAX as usize) + (1 << 10);
+const ALLOWANCE_BYTES: usize = VALUE_BYTES_MAX + (1 << 10);
+const _: () = assert!(MESSAGE_BYTES_MAX as usize <= VALUE_BYTES_MAX);
 
 pub(super) fn run_seed(seed: u64) -> Report {
     let _simulation = Simulation::begin(seed);

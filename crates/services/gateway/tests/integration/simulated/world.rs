@@ -125,7 +125,7 @@ impl World {
         }
         let record = |_| {
             let bytes = if dice.one_in(30) { VALUE_BYTES_MAX } else { dice.pick([10, 500, 4_000]) };
-            (dice.pick(KEYS), Some(bytes).filter(|_| topic == 0 || !dice.one_in(3)))
+            (dice.pick(KEYS), (topic == 0 || !dice.one_in(3)).then_some(bytes))
         };
         let records: Vec<_> = (0..=dice.below(4)).map(record).collect();
         let compression = dice.pick([CompressionType::None, CompressionType::Lz4]);
