@@ -28,6 +28,9 @@ const CUT_SHORT: [&str; 3] = [
     "protocol error: missing grpc-status",
 ];
 
+/// How it ends those about the error page of a proxy that has no server. gRPC counts these HTTP statuses as UNAVAILABLE.
+const NO_SERVER: [&str; 3] = ["502 Bad Gateway", "503 Service Unavailable", "504 Gateway Timeout"];
+
 /// The well-known `google.rpc.Status`: three fields every gRPC library knows.
 #[derive(Clone, PartialEq, prost::Message)]
 struct RichStatus {
@@ -115,7 +118,8 @@ fn was_never_sent(status: &Status) -> bool {
 fn is_from_the_connection(status: &Status) -> bool {
     matches!(status.code(), Code::Unknown | Code::Internal | Code::ResourceExhausted)
         && (std::error::Error::source(status).is_some()
-            || CUT_SHORT.iter().any(|start| status.message().starts_with(start)))
+            || CUT_SHORT.iter().any(|start| status.message().starts_with(start))
+            || NO_SERVER.iter().any(|end| status.message().ends_with(end)))
 }
 
 /// `None` also for details of another system, or garbage: then the status stands for itself.

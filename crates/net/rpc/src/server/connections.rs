@@ -4,6 +4,7 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
@@ -114,15 +115,20 @@ impl<IO: Io, S: CallService> Serving<IO, S> {
     }
 
     fn call(&mut self, request: Request<RecvStream>, reply: SendResponse<Chunk>) {
-        let mut request = self.arrival.attach(request.map(|stream| {
-            let body = RequestBody::new(stream, Arc::clone(&self.link));
-            self.windows.add(&body);
-            Body::new(body)
-        }));
+        let request = request.map(|stream| RequestBody::new(stream, Arc::clone(&self.link)));
+        self.windows.add(request.body());
+        // HAProxy drops a status that a reset follows closely, even one without an error.
+        let kept = self.link.peer_is_haproxy.load(Relaxed).then(|| request.body().clone());
+        let mut request = self.arrival.attach(request.map(Body::new));
         let (link, outlet) = (Arc::clone(&self.link), Outlet::on(Arc::clone(&self.link)));
         request.extensions_mut().insert(outlet.clone());
         let answer = self.stack.call(request);
-        tokio::spawn(async move { respond(answer, reply, outlet, &link).await });
+        tokio::spawn(async move {
+            respond(answer, reply, outlet, &link).await;
+            if let Some(request) = kept {
+                request.linger().await;
+            }
+        });
     }
 }
 

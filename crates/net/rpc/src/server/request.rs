@@ -1,21 +1,27 @@
 //! The body of a request. A byte's place in the client's window is given back when the service takes that byte, so a fast sender waits.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use h2::RecvStream;
-use http_body::Frame;
+use http_body::{Body as _, Frame};
 use parking_lot::Mutex;
+use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use crate::link::Link;
 
 /// A smaller frame would keep a whole buffer of the socket alive, so it is copied. Copies are joined up to this size.
 const JOINED_BYTES: usize = 8 << 10;
+
+/// How long a request may stay open after its response has ended.
+const LINGER_TIME: Duration = Duration::from_secs(10);
 
 /// The bytes of one request that have come, and that the service has not taken yet.
 pub(super) struct Inbound {
@@ -26,6 +32,7 @@ pub(super) struct Inbound {
     reader: Waker,
 }
 
+#[derive(Clone)]
 pub(super) struct RequestBody {
     pub(super) inbound: Arc<Mutex<Inbound>>,
     link: Arc<Link>,
@@ -35,6 +42,14 @@ impl RequestBody {
     pub(super) fn new(stream: RecvStream, link: Arc<Link>) -> Self {
         let (pieces, joined, reader) = (VecDeque::new(), BytesMut::new(), Waker::noop().clone());
         Self { inbound: Arc::new(Mutex::new(Inbound { stream, pieces, joined, reader })), link }
+    }
+
+    /// Discards the rest of the request. If it were dropped before its end, the HTTP/2 library would reset the stream.
+    pub(super) async fn linger(mut self) {
+        let rest = async {
+            while let Some(Ok(_)) = poll_fn(|it| Pin::new(&mut self).poll_frame(it)).await {}
+        };
+        let _ = timeout(LINGER_TIME, rest).await;
     }
 }
 

@@ -13,7 +13,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 
 use crate::edge::numbered::{stored, stream};
-use crate::edge::rig::{Rig, assert_refused, batch, batch_to, record, records_to, values};
+use crate::edge::rig::{
+    Responses, Rig, assert_refused, batch, batch_to, record, records_to, values,
+};
 use proto::produce_stream_response::Result as Answer;
 
 /// For requests that are meant to run out of time: enough for a busy broker to do its part.
@@ -325,8 +327,8 @@ async fn a_retry_by_grpc_is_taken_only_if_a_leader_would_recognise_it() {
     let plain = || values("orders", &["tea"]);
     let unary = rig.producer().produce(retry(plain())).await.unwrap_err();
     let mut answers =
-        rig.producer().produce_stream(retry(tokio_stream::once(plain()))).await.unwrap();
-    for status in [unary, answers.get_mut().message().await.unwrap_err()] {
+        Responses(rig.producer().produce_stream(retry(tokio_stream::once(plain()))).await);
+    for status in [unary, answers.message().await.unwrap_err()] {
         assert_eq!((status.code(), Error::from(status).outcome), (Code::Aborted, Outcome::Unknown));
     }
     let with_id = proto::ProduceRequest { request_id: "17".to_owned(), ..plain() };

@@ -317,7 +317,7 @@ async fn a_read_ends_at_its_deadline() {
     let mut request = tonic::Request::new(proto::ReadRequest { follow: true, ..orders() });
     request.set_timeout(Duration::from_millis(500));
     let ended = async {
-        let responses = rig.consumer().read(request).await?.into_inner();
+        let responses = Responses(rig.consumer().read(request).await);
         Read { responses, cursor: String::new(), has_caught_up: false }.rest().await
     };
     assert_eq!(Error::from(ended.await.unwrap_err()).code, ErrorCode::RequestTimedOut);

@@ -1,8 +1,9 @@
-//! Clients that outlast their gateway: by gRPC's own means, and by the first sample's loop behind a proxy.
+//! Clients that outlast their gateway: by gRPC's own means, and by their own loops behind a proxy.
 
 use std::fs;
 use std::io::Read as _;
 use std::process::Stdio;
+use std::time::Duration;
 
 use tempfile::NamedTempFile;
 use thalweg_testkit::documents::repository;
@@ -10,14 +11,16 @@ use thalweg_testkit::network::Party;
 use thalweg_testkit::{
     Client, Library, Operator as _, Running, clients_directory, finish, sample_program, wait_until,
 };
+use tonic::Code;
 
 use super::doors::Way;
 use super::{TEST, cluster};
+use crate::retries::streams::{Member, connect, subscription};
 
 const GATEWAY: Party = Party::Gateway(1);
 
 #[test]
-fn the_first_sample_goes_on_behind_a_proxy_whose_gateway_is_killed() {
+fn the_first_sample_and_the_command_line_go_on_behind_a_proxy_whose_gateway_is_killed() {
     let ways = [Way::Nginx, Way::Haproxy];
     if !ways.into_iter().all(Way::is_installed) {
         return;
@@ -26,17 +29,25 @@ fn the_first_sample_goes_on_behind_a_proxy_whose_gateway_is_killed() {
     let doors = ways.map(|way| (way, way.open(&cluster, GATEWAY)));
     let mut workers = Vec::new();
     for (way, door) in &doors {
-        for language in ["python", "go", "typescript"] {
-            let Some(mut work) = sample_program(language, "orders", TEST) else { return };
-            let (topic, printed) = (format!("{language}-{way:?}"), NamedTempFile::new().unwrap());
+        let address = door.address.to_string();
+        for program in ["python", "go", "typescript", "thalweg"] {
+            let (topic, printed) = (format!("{program}-{way:?}"), NamedTempFile::new().unwrap());
             cluster.ok(&format!("topic create {topic} --partitions 1"));
-            work.args([&door.address.to_string(), &topic, "work"]);
+            let mut work = cluster.command(&["consume", &topic, "--group", &topic]);
+            work.env("THALWEG_BOOTSTRAP", &address);
+            if program != "thalweg" {
+                let Some(sample) = sample_program(program, "orders", TEST) else { return };
+                work = sample;
+                work.args([&address, &topic, "work"]);
+            }
             workers.push((Running::start(work.stdout(printed.reopen().unwrap())), topic, printed));
         }
     }
     for order in ["before", "after"] {
         if order == "after" {
             cluster.kill(GATEWAY);
+            // So the clients also meet the proxies' error pages.
+            std::thread::sleep(Duration::from_secs(1));
             cluster.restart(GATEWAY);
         }
         for (worker, topic, printed) in &mut workers {
@@ -45,6 +56,20 @@ fn the_first_sample_goes_on_behind_a_proxy_whose_gateway_is_killed() {
                 assert_eq!(worker.0.try_wait().unwrap(), None, "{topic} has ended");
                 fs::read_to_string(&printed).unwrap().contains(order)
             });
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_passes_a_proxy_while_the_client_has_more_to_send() {
+    let Some(cluster) = cluster(1) else { return };
+    for way in [Way::Nginx, Way::Haproxy].into_iter().filter(|way| way.is_installed()) {
+        let door = way.open(&cluster, GATEWAY);
+        // Without the gateway's care, HAProxy still passes a few.
+        for _ in 0..20 {
+            let opened = Member::open(connect(door.address), subscription("", "orders")).await;
+            let refusal = async { opened?.next().await }.await.unwrap_err();
+            assert_eq!(refusal.code(), Code::InvalidArgument, "{way:?}: {refusal}");
         }
     }
 }
