@@ -19,6 +19,7 @@ use thalweg_rpc::Error;
 use thalweg_types::access::{Operation, ResourceType};
 use thalweg_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 
+use self::bridge::History;
 pub(crate) use self::bridge::{Bridge, Writing};
 use super::{Failure, Server};
 use crate::arguments::Kafka;
@@ -110,7 +111,12 @@ impl Link {
             leaderless.extend(without_leader(&name, &leaders));
             topics.insert(name, leaders.len());
         }
-        let bridge = Bridge::new(server, topics.clone(), topic_ids, purpose.writing);
+        let bridge = Bridge::new(
+            server,
+            topics.clone(),
+            History::new(topic_ids, purpose.client_id),
+            purpose.writing,
+        );
         Ok(Self { client: bridge.connect().await?, topics, leaderless, bridge: Some(bridge) })
     }
 

@@ -93,7 +93,7 @@ fn a_transaction_that_ended_while_its_topic_was_deleted_is_aborted_there() {
     shell.ok("topic restore t");
     shell.until("txn list --blocking --output json", "[]");
     assert_eq!(shell.values("t --isolation read-committed --count 1"), [1]);
-    assert_eq!(shell.values("t"), [9, 1]);
+    assert_eq!(shell.values("t --isolation read-uncommitted"), [9, 1]);
 }
 
 #[test]

@@ -7,7 +7,6 @@ mod appends;
 mod history;
 mod reads;
 
-use std::collections::BTreeMap;
 use std::future::pending;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -27,7 +26,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 
 use self::appends::Appends;
 pub(crate) use self::appends::Writing;
-use self::history::History;
+pub(super) use self::history::History;
 use self::reads::Reads;
 use super::PartitionCounts;
 use crate::client::{Failure, Server};
@@ -60,7 +59,7 @@ impl Bridge {
     pub(super) fn new(
         server: Server,
         topics: PartitionCounts,
-        topic_ids: BTreeMap<String, String>,
+        history: History,
         writing: Option<Writing>,
     ) -> Arc<Self> {
         let by_name = |key: ApiKey| VersionRange { max: BY_NAME_MAX, ..key.versions() };
@@ -68,7 +67,7 @@ impl Bridge {
             .with(ApiKey::Produce, by_name(ApiKey::Produce))
             .with(ApiKey::Fetch, by_name(ApiKey::Fetch));
         let (reads, failure, has_failed) = Default::default();
-        let (appends, history) = (Appends::new(writing), History::new(topic_ids));
+        let appends = Appends::new(writing);
         Arc::new(Self { server, topics, apis, appends, reads, history, failure, has_failed })
     }
 

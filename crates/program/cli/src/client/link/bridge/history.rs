@@ -10,7 +10,9 @@ use thalweg_client::Gap;
 use thalweg_proto::admin::v1::DescribeTopicsRequest;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_record::{BatchHeader, Batches};
+use thalweg_rpc::CLIENT_ID_HEADER;
 use thalweg_types::{LeaderEpoch, Offset};
+use tonic::metadata::AsciiMetadataValue;
 
 use super::Bridge;
 use crate::client::Failure;
@@ -19,7 +21,8 @@ use crate::client::resume::{RESUME_PAUSE, repeated};
 /// The server's limit for one call.
 const TOPICS_PER_CALL: usize = 1_000;
 
-pub(super) struct History {
+pub(in crate::client::link) struct History {
+    client_id: Option<AsciiMetadataValue>,
     /// By name, as they were when the command began.
     topic_ids: BTreeMap<String, String>,
     /// The end and the leader epoch of each partition's last batch.
@@ -27,8 +30,11 @@ pub(super) struct History {
 }
 
 impl History {
-    pub(super) fn new(topic_ids: BTreeMap<String, String>) -> Self {
-        Self { topic_ids, last: Mutex::default() }
+    pub(in crate::client::link) fn new(
+        topic_ids: BTreeMap<String, String>,
+        client_id: &str,
+    ) -> Self {
+        Self { client_id: client_id.parse().ok(), topic_ids, last: Mutex::default() }
     }
 }
 
@@ -41,7 +47,13 @@ impl Bridge {
         let names: Vec<_> = BTreeSet::from_iter(names).into_iter().map(str::to_owned).collect();
         for names in names.chunks(TOPICS_PER_CALL) {
             let call = DescribeTopicsRequest { names: names.to_vec(), topic_ids: Vec::new() };
-            let ask = || async { self.server.admin().describe_topics(call.clone()).await };
+            let ask = || async {
+                let mut call = tonic::Request::new(call.clone());
+                if let Some(client_id) = self.history.client_id.clone() {
+                    call.metadata_mut().insert(CLIENT_ID_HEADER, client_id);
+                }
+                self.server.admin().describe_topics(call).await
+            };
             for topic in self.server.answer(repeated(ask).await)?.topics {
                 // A topic that is missing now fails the next read.
                 let known = self.history.topic_ids.get(&topic.name);
