@@ -17,17 +17,18 @@ mod client;
 mod coordinator;
 mod log;
 mod member;
+mod process;
 mod progress;
 mod report;
 mod run;
 mod world;
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-use thalweg_invariants::{Mutant, Plant};
+use thalweg_invariants::Mutant;
 
+use process::Trace;
 use report::{Event, Rule};
-use run::run_seed;
 
 const SEEDS: u64 = 12;
 const BUG_SEEDS_MAX: u64 = 20;
@@ -35,28 +36,33 @@ const BUG_SEEDS_MAX: u64 = 20;
 #[test]
 fn the_rules_hold_on_many_seeds() {
     let number = |name| Some(std::env::var(name).ok()?.parse::<u64>().unwrap());
+    if let Some(seed) = number(process::SEED_VARIABLE) {
+        return run::run_seed(seed);
+    }
     let first = number("THALWEG_GATEWAY_SEED").unwrap_or(1);
     let count = number("THALWEG_GATEWAY_SEEDS").unwrap_or(SEEDS);
-    let (mut totals, mut failures) = (BTreeMap::<Event, u64>::new(), Vec::new());
+    let (mut missed, mut failures) = (BTreeSet::from_iter(Event::ALL), Vec::new());
     for seed in first..first + count {
-        let report = run_seed(seed);
-        report.events.iter().for_each(|(event, count)| *totals.entry(*event).or_default() += count);
-        failures.extend(report.violation.map(|(rule, what)| {
+        let trace = Trace::of(seed, None);
+        if number("THALWEG_GATEWAY_TRACE").is_some() {
+            println!("{}", trace.0);
+        }
+        missed.retain(|event| !trace.has_met(**event));
+        failures.extend(trace.violation().map(|what| {
             format!(
-                "seed {seed}: {rule:?}: {what}\n    THALWEG_GATEWAY_SEED={seed} THALWEG_GATEWAY_SEEDS=1 \
+                "seed {seed}: {what}\n    THALWEG_GATEWAY_SEED={seed} THALWEG_GATEWAY_SEEDS=1 \
                  THALWEG_GATEWAY_TRACE=1 scripts/test thalweg-gateway -- simulated::the_rules"
             )
         }));
     }
-    println!("{count} seeds: {totals:?}");
     assert!(failures.is_empty(), "{}", failures.join("\n"));
-    let missed: Vec<_> = Event::ALL.iter().filter(|it| !totals.contains_key(it)).collect();
     assert!(count < SEEDS || missed.is_empty(), "no run has met {missed:?}");
 }
 
 #[test]
 fn the_same_seed_is_the_same_run() {
-    assert_eq!(run_seed(1), run_seed(1));
+    let [first, second] = [(); 2].map(|()| Trace::of(1, None).0);
+    assert_eq!(first.lines().zip(second.lines()).find(|(one, other)| one != other), None);
 }
 
 #[test]
@@ -66,9 +72,9 @@ fn each_rule_finds_its_planted_bug() {
         (Mutant::M137, Rule::ServedInTime),
         (Mutant::M138, Rule::NothingPassedOver),
     ] {
-        let _plant = Plant::new(bug);
-        let find = |seed| Some((seed, run_seed(seed).violation.filter(|it| it.0 == rule)?.1));
-        let found = (1..=BUG_SEEDS_MAX).find_map(find);
+        let mut violations =
+            (1..=BUG_SEEDS_MAX).filter_map(|seed| Trace::of(seed, Some(bug)).violation());
+        let found = violations.find(|what| what.starts_with(&format!("{rule:?}")));
         println!("{}: {found:?}", bug.name());
         assert!(found.is_some(), "not found: {}", bug.meaning());
     }

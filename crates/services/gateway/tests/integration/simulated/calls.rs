@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, stream};
+use futures_util::stream;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::consumer::v1::fetch_stream_request::Message;
 use thalweg_routes::is_about_leader;
@@ -52,10 +52,10 @@ impl Client {
             let event = if request.filter.is_some() { Event::ReadFiltered } else { Event::Read };
             self.receive(&response.records, event)?;
             if follow && response.records.iter().any(|it| it.partition as usize >= first_count) {
-                self.count(Event::ReadAddedPartition);
+                self.meet(Event::ReadAddedPartition);
             }
             if response.caught_up {
-                self.count(Event::CaughtUp);
+                self.meet(Event::CaughtUp);
                 self.reach_ends()?;
             } else if has_caught_up {
                 return Err(End::Broke((Rule::NothingUnfounded, "caught_up is taken back".into())));
@@ -95,7 +95,7 @@ impl Client {
         };
         let start = proto::FetchStreamRequest { message: Some(Message::Start(start)) };
         let (mut gateway, requests) = (self.gateway.clone(), stream::iter([start]));
-        let answer = gateway.fetch_stream(requests.chain(stream::pending()));
+        let answer = gateway.fetch_stream(requests);
         let mut responses = self.wait(answer).await?.into_inner();
         while let Some(response) = self.wait(responses.message()).await? {
             self.call.waited = Duration::ZERO;
@@ -210,7 +210,7 @@ impl Client {
                 let (partition, record) = (found.partition as usize, found.record.unwrap());
                 self.reach(partition, record.offset)?;
                 self.progress.places[partition].next = record.timestamp_ms as usize;
-                self.progress.places[partition].since = None;
+                self.progress.places[partition].clean_to = None;
                 self.receive(
                     &[proto::Record { partition: found.partition, ..record }],
                     Event::Searched,

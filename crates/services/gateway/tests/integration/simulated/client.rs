@@ -98,7 +98,7 @@ impl Client {
             false => return,
         };
         self.note(format_args!("{event:?} for {seconds} s"));
-        self.count(event);
+        self.meet(event);
         self.call.paused += Duration::from_secs_f64(seconds);
         sleep(Duration::from_secs_f64(seconds)).await;
     }
@@ -132,7 +132,7 @@ impl Client {
     pub(super) fn receive(&mut self, records: &[proto::Record], event: Event) -> Result<(), End> {
         for record in records {
             self.note(format_args!("got {}:{}", record.partition, record.offset));
-            self.count(event);
+            self.meet(event);
             self.progress.receive(&mut self.world.lock(), record, self.call.began_at)?;
         }
         Ok(())
@@ -148,19 +148,19 @@ impl Client {
             Ok(()) => return false,
             Err(End::Cancelled) => {
                 self.note(format_args!("cancels"));
-                self.count(Event::Cancelled);
+                self.meet(Event::Cancelled);
                 return false;
             }
             Err(End::Failed(status)) if is_refusal(&status) => {
                 self.note(format_args!("is refused"));
-                self.count(Event::Refused);
+                self.meet(Event::Refused);
                 return false;
             }
             Err(End::Failed(status))
                 if status.code() == Code::ResourceExhausted && self.call.paused >= STALL_TIME =>
             {
                 self.note(format_args!("was ended"));
-                self.count(Event::EndedForStalling);
+                self.meet(Event::EndedForStalling);
                 return false;
             }
             Err(End::Failed(status)) => match self.excuse(&Error::from(*status), 0..PARTITIONS_MAX)
@@ -189,7 +189,7 @@ impl Client {
         causes.retain(|cause| may_be_out_of_range || *cause == Event::FailedForDeleted);
         match causes[..] {
             [] => return Err((Rule::NothingUnfounded, format!("failed without a cause: {error}"))),
-            [cause] | [cause @ Event::FailedForDeleted, ..] => world.report.count(cause),
+            [cause] | [cause @ Event::FailedForDeleted, ..] => world.report.meet(cause),
             _ => {}
         }
         Ok(())
@@ -221,8 +221,8 @@ impl Client {
         self.world.lock().note(format_args!("{} of {} {line}", self.name, self.topic()));
     }
 
-    pub(super) fn count(&self, event: Event) {
-        self.world.lock().report.count(event);
+    pub(super) fn meet(&self, event: Event) {
+        self.world.lock().report.meet(event);
     }
 
     /// What the gateway could send now.

@@ -28,6 +28,7 @@ pub(super) struct Log {
     pub(super) life: u8,
     pub(super) start: i64,
     pub(super) end: i64,
+    pub(super) cleaned_to: i64,
     pub(super) erased_to: i64,
     pub(super) epoch: i32,
     pub(super) unclean_epoch: Option<i32>,
@@ -39,7 +40,6 @@ pub(super) struct Log {
     pub(super) deleted_at: Vec<Step>,
     /// Each with whether a transaction was open before it.
     batches: Vec<(BatchHeader, Bytes, bool)>,
-    cleaned_to: i64,
     open_from: Option<i64>,
     aborted: Vec<AbortedRange>,
 }
@@ -196,6 +196,7 @@ impl Log {
             last_stable_offset: Offset(self.readable_end(IsolationLevel::ReadCommitted)),
             log_start_offset: Offset(self.start),
             erased_to: Offset(self.erased_to),
+            clean_to: Offset(self.cleaned_to),
             last_epoch: self.epochs.ending_at(Offset(self.end)).epoch,
             ..Fetched::NOTHING
         };

@@ -31,7 +31,7 @@ impl World {
     /// Judges an offset that the coordinator has stored.
     pub(super) fn commit(&mut self, group: &str, partition: usize, offset: i64) {
         self.note(format_args!("{group} commits {partition}:{offset}"));
-        self.report.count(Event::Committed);
+        self.report.meet(Event::Committed);
         let work = self.groups.get_mut(group).unwrap();
         let log = &self.topics[work.topic].logs[partition];
         work.committed.insert((log.life, partition));
@@ -89,7 +89,13 @@ impl Client {
         let mut gateway = self.gateway.clone();
         self.call.partition_count = PARTITIONS_MAX;
         let mut responses = self.wait(gateway.subscribe(requests)).await?.into_inner();
-        let (mut held, seeks) = (Vec::<proto::Record>::new(), self.dice.one_in(2));
+        let (mut held, mut retried, name) = (Vec::<proto::Record>::new(), None, self.topic());
+        let refs = |partition: usize| proto::PartitionRefs {
+            partitions: vec![proto::PartitionRef {
+                topic: name.clone(),
+                partition: partition as i32,
+            }],
+        };
         loop {
             let next = async {
                 tokio::select! {
@@ -115,7 +121,7 @@ impl Client {
                 }
                 Some(Told::Warning(warning)) => {
                     self.note(format_args!("is warned: {}", warning.message));
-                    self.count(Event::Warned);
+                    self.meet(Event::Warned);
                     self.progress.told_to = self.world.lock().step;
                 }
                 Some(Told::Gone(gone)) => {
@@ -124,20 +130,26 @@ impl Client {
                         gone.partitions.iter().all(|gone| gone.partition != it.partition)
                     });
                 }
+                // The answer to `commit` comes after all records that were sent before the pause.
+                Some(Told::Committed(_)) if let Some((partition, serial)) = retried.take() => {
+                    if let Some(position) = self.take_back(group, &mut held, (partition, serial)) {
+                        send(Message::Seek(proto::PartitionPositions {
+                            partitions: vec![position],
+                        }));
+                    }
+                    send(Message::Resume(refs(partition)));
+                }
                 _ => {}
             }
-            if let Some(&proto::Record { partition, offset, .. }) = held.last()
-                && seeks
-                && self.dice.one_in(10)
+            if let Some(record) = held.last().filter(|_| retried.is_none() && self.dice.one_in(20))
             {
-                self.note(format_args!("seeks to {partition}:{offset}"));
-                self.count(Event::Sought);
-                held.retain(|it| (it.partition, it.offset) != (partition, offset));
-                let position = proto::PartitionPosition { partition, offset, topic: self.topic() };
-                send(Message::Seek(proto::PartitionPositions { partitions: vec![position] }));
+                retried = Some(id(record));
+                send(Message::Pause(refs(id(record).0)));
+                send(Message::Commit(proto::CommitNow {}));
             }
             let mut records = Vec::new();
-            for record in held.extract_if(.., |_| is_idle || !self.dice.one_in(4)) {
+            let is_due = |it: &mut _| Some(id(it)) != retried && (is_idle || !self.dice.one_in(4));
+            for record in held.extract_if(.., is_due) {
                 self.work(group, |work| {
                     work.unfinished.remove(&id(&record)) | work.finished.insert(id(&record))
                 });
@@ -152,6 +164,25 @@ impl Client {
         }
     }
 
+    /// Drops a record that it holds and all later ones, so that they must come again. Returns where to seek to.
+    fn take_back(
+        &mut self,
+        group: &str,
+        held: &mut Vec<proto::Record>,
+        first: (usize, usize),
+    ) -> Option<proto::PartitionPosition> {
+        let &proto::Record { partition, offset, .. } = held.iter().find(|it| id(it) == first)?;
+        self.note(format_args!("seeks to {partition}:{offset}"));
+        self.meet(Event::Sought);
+        for record in held.extract_if(.., |it| it.partition == partition && it.offset >= offset) {
+            self.work(group, |work| work.unfinished.remove(&id(&record)));
+        }
+        let life = self.world.lock().log(self.progress.topic, first.0).written[first.1].life;
+        self.progress.places[first.0] =
+            Place { next: first.1, life: Some(life), ..Place::at(0, 0) };
+        Some(proto::PartitionPosition { partition, offset, topic: self.topic() })
+    }
+
     /// The next member must get what this one has not finished, if that is still there. It knows only the committed offset.
     fn go_back(&mut self, group: &str) {
         let world = &mut *self.world.lock();
@@ -162,7 +193,7 @@ impl Client {
             let owed = work.unfinished.iter().filter(|it| it.0 == partition).map(|it| it.1);
             let next = owed.chain([place.next]).min().unwrap();
             let is_fixed = work.committed.contains(&(log.life, partition));
-            *place = Place { next, is_fixed, ..Place::default() };
+            *place = Place { next, is_fixed, life: Some(log.life), ..Place::default() };
         }
         work.unfinished.clear();
     }

@@ -27,8 +27,10 @@ pub(super) struct Place {
     pub(super) floor: i64,
     /// Whether it has begun at a certain offset, so that it can miss trimmed records.
     pub(super) is_fixed: bool,
-    /// When it got its first record, if the gateway can know that.
-    pub(super) since: Option<Step>,
+    /// If set, the place means nothing in a topic of another life.
+    pub(super) life: Option<u8>,
+    /// How far the log was clean when it got its first record, if the gateway can know of that record. No tombstone below deletes one of its keys.
+    pub(super) clean_to: Option<i64>,
     /// The gateway has found the place valid at this step or later.
     pub(super) valid_at: Step,
 }
@@ -44,7 +46,7 @@ impl Place {
     }
 
     fn last<'a>(&self, log: &'a Log) -> Option<&'a Written> {
-        self.since.map(|_| &log.written[self.next - 1])
+        self.clean_to.map(|_| &log.written[self.next - 1])
     }
 }
 
@@ -86,9 +88,12 @@ impl Progress {
                     );
                 }
                 Some(_) if last.life != got.life => place = Place::default(),
-                Some(_) => report.count(Event::SkippedReplaced),
+                Some(_) => report.meet(Event::SkippedReplaced),
                 None => {}
             }
+        }
+        if place.life.is_some_and(|life| life != got.life) {
+            place = Place::default();
         }
         let is_passed = |it: &&Written| it.life == got.life && it.offset >= place.floor;
         for passed in log.written[place.next..serial].iter().filter(is_passed) {
@@ -96,14 +101,14 @@ impl Progress {
                 _ if !self.wants(passed) => {}
                 Fate::Superseded | Fate::Replaced(_) => {}
                 Fate::Trimmed(_) if !place.is_fixed => {}
-                Fate::Erased(at) if place.since.is_none_or(|since| at <= since) => {}
-                Fate::Trimmed(at) if at <= self.told_to => report.count(Event::SkippedTrimmed),
-                Fate::Erased(at) if at <= self.told_to => report.count(Event::SkippedErased),
+                Fate::Erased(_) if place.clean_to.is_none_or(|end| passed.offset < end) => {}
+                Fate::Trimmed(at) if at <= self.told_to => report.meet(Event::SkippedTrimmed),
+                Fate::Erased(at) if at <= self.told_to => report.meet(Event::SkippedErased),
                 _ => return broken(Rule::NothingPassedOver, format!("but not {passed:?}")),
             }
         }
-        let since = place.since.or(Some(world.step));
-        self.places[partition] = Place { next: serial + 1, since, ..Place::at(0, called_at) };
+        let clean_to = place.clean_to.or(Some(log.cleaned_to));
+        self.places[partition] = Place { next: serial + 1, clean_to, ..Place::at(0, called_at) };
         Ok(())
     }
 

@@ -1,12 +1,10 @@
 //! What a run has met, and the first rule that it has broken.
 
-use std::collections::BTreeMap;
-use std::fmt::Arguments;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::sync::LazyLock;
+use std::collections::BTreeSet;
 
-static IS_TRACED: LazyLock<bool> =
-    LazyLock::new(|| std::env::var_os("THALWEG_GATEWAY_TRACE").is_some());
+/// These begin the last lines of a trace.
+pub(super) const MET: &str = "met: ";
+pub(super) const VIOLATION: &str = "violation: ";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rule {
@@ -40,24 +38,21 @@ events! {
     SkippedTrimmed SkippedReplaced SkippedErased
 }
 
-#[derive(Debug, Default, PartialEq)]
+#[derive(Default)]
 pub(super) struct Report {
-    pub(super) events: BTreeMap<Event, u64>,
+    events: BTreeSet<Event>,
     pub(super) violation: Option<Violation>,
-    trace_hash: u64,
 }
 
 impl Report {
-    pub(super) fn count(&mut self, event: Event) {
-        *self.events.entry(event).or_default() += 1;
+    pub(super) fn meet(&mut self, event: Event) {
+        self.events.insert(event);
     }
 
-    pub(super) fn trace(&mut self, line: Arguments<'_>) {
-        let (line, mut hasher) = (line.to_string(), DefaultHasher::new());
-        (self.trace_hash, &line).hash(&mut hasher);
-        self.trace_hash = hasher.finish();
-        if *IS_TRACED {
-            println!("{line}");
+    pub(super) fn print(&self) {
+        self.events.iter().for_each(|event| println!("{MET}{event:?}"));
+        if let Some((rule, what)) = &self.violation {
+            println!("{VIOLATION}{rule:?}: {what}");
         }
     }
 }

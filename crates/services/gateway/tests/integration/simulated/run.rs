@@ -43,12 +43,16 @@ const CALLS_BYTES: usize = (CLIENTS - 2) * (16 << 10);
 const ALLOWANCE_BYTES: usize = VALUE_BYTES_MAX + (1 << 10);
 const _: () = assert!(MESSAGE_BYTES_MAX as usize <= VALUE_BYTES_MAX);
 
-pub(super) fn run_seed(seed: u64) -> Report {
-    let _simulation = Simulation::begin(seed);
-    let refuse = |_| Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) }) as _;
-    let _no_controller = Network::begin(Arc::new(refuse));
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    runtime.enable_all().start_paused(true).build().unwrap().block_on(run(seed))
+/// The thread is new, so its hash maps get their keys from the seed.
+pub(super) fn run_seed(seed: u64) {
+    let simulate = move || {
+        let _simulation = Simulation::begin(seed);
+        let refuse = |_| Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) }) as _;
+        let _no_controller = Network::begin(Arc::new(refuse));
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_all().start_paused(true).build().unwrap().block_on(run(seed)).print();
+    };
+    std::thread::spawn(simulate).join().unwrap();
 }
 
 async fn run(seed: u64) -> Report {
@@ -137,7 +141,7 @@ fn check_budget(world: &SharedWorld, registry: &Registry, limits: [usize; 3]) {
         }
     }
     if gauge("_calls_waiting_for_memory ") > 0 {
-        world.report.count(Event::WaitedForMemory);
+        world.report.meet(Event::WaitedForMemory);
     }
 }
 

@@ -102,8 +102,8 @@ impl World {
         &self.topics[topic].logs[partition]
     }
 
-    pub(super) fn note(&mut self, line: Arguments<'_>) {
-        self.report.trace(format_args!("{:?} #{} {line}", self.began.elapsed(), self.step));
+    pub(super) fn note(&self, line: Arguments<'_>) {
+        println!("{:?} #{} {line}", self.began.elapsed(), self.step);
     }
 
     pub(super) fn fail(&mut self, (rule, what): Violation) {
@@ -121,7 +121,7 @@ impl World {
             (&self.dice, &mut self.report, &mut self.topics[topic].logs[partition]);
         let result = dice.pick([TransactionResult::Commit, TransactionResult::Abort]);
         if dice.one_in(3) && log.end_transaction(result) && result == TransactionResult::Abort {
-            report.count(Event::Aborted);
+            report.meet(Event::Aborted);
         }
         let record = |_| {
             let bytes = if dice.one_in(30) { VALUE_BYTES_MAX } else { dice.pick([10, 500, 4_000]) };
@@ -130,10 +130,10 @@ impl World {
         let records: Vec<_> = (0..=dice.below(4)).map(record).collect();
         let compression = dice.pick([CompressionType::None, CompressionType::Lz4]);
         if compression != CompressionType::None {
-            report.count(Event::CompressedBatch);
+            report.meet(Event::CompressedBatch);
         }
         if records.iter().any(|(_, bytes)| *bytes == Some(VALUE_BYTES_MAX)) {
-            report.count(Event::LargeRecord);
+            report.meet(Event::LargeRecord);
         }
         log.append(&records, compression, dice.one_in(5), self.step);
     }
@@ -191,7 +191,7 @@ impl World {
         self.note(format_args!(
             "{event:?} {at}: {start}..{end}, erased to {erased_to}, epoch {epoch}"
         ));
-        self.report.count(event);
+        self.report.meet(event);
     }
 
     fn create(&mut self, topic: usize) {
