@@ -15,10 +15,9 @@ const SLOW_FETCHES_MAX: usize = 4;
 /// The most that one acquisition of a queue's records is expected to bring, and what a worker's first one is.
 pub(crate) const ACQUISITION_BYTES_MAX: usize = 1 << 20;
 
-/// An idle `Read` was measured at 12.5 KiB, and 0.73 KiB for each partition. Other kinds of streams take 16 or 17 KiB.
-const CALL_BYTES: usize = 12 << 10;
+/// An idle `Read` was measured at 15.4 KiB, and 1 KiB for each partition.
+const CALL_BYTES: usize = 16 << 10;
 const PARTITION_BYTES: usize = 1 << 10;
-const CALL_BYTES_MIN: usize = 16 << 10;
 
 /// One user leaves only this part of the memory for calls to others, because without authentication all clients are one user.
 const CALLS_LEFT_PARTS: usize = 16;
@@ -47,6 +46,12 @@ impl Budgets {
         }
     }
 
+    /// Counts a stream until its first message has named its partitions.
+    pub(crate) fn hold_unstarted(&self, user: &Arc<str>) -> Result<Option<Share>, Error> {
+        let mut held = None;
+        self.hold_partitions(&mut held, user, 0).map(|()| held)
+    }
+
     /// Counts a call that is about to have `count` partitions in all. After a refusal, `held` counts what it did before.
     pub(crate) fn hold_partitions(
         &self,
@@ -55,7 +60,6 @@ impl Budgets {
         count: usize,
     ) -> Result<(), Error> {
         let bytes = count.saturating_mul(PARTITION_BYTES).saturating_add(CALL_BYTES);
-        let bytes = bytes.max(CALL_BYTES_MIN);
         if held.get_or_insert_with(|| self.calls.share(user)).try_resize(bytes) {
             return Ok(());
         }
@@ -97,10 +101,10 @@ mod tests {
 
     /// The node's test makes sure that a gateway with 1 GiB has this much.
     #[test]
-    fn one_user_can_open_all_streams_on_twelve_partitions_within_410_mib() {
+    fn one_user_can_open_all_streams_on_eight_partitions_within_410_mib() {
         let (budgets, user) = (budgets(410 << 20), "a".into());
         let mut calls: Vec<_> = (0..16_384).map(|_| None).collect();
-        calls.iter_mut().for_each(|held| budgets.hold_partitions(held, &user, 12).unwrap());
+        calls.iter_mut().for_each(|held| budgets.hold_partitions(held, &user, 8).unwrap());
         budgets.hold_partitions(&mut None, &"b".into(), 10_000).unwrap();
     }
 }

@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn calls_that_keep_returning_starve_nobody() {
-        let order = order(12, None, |_| true);
+        let order = order(4 * 5, None, |_| true);
         assert!((0..5).all(|number| order.contains(&number)), "{order:?}");
     }
 }

@@ -54,6 +54,9 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// An idle reader looks at its topic when the metadata changes, but at most this often.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
+/// A group's member takes as much memory as so many more partitions, and half as much again for each of its own.
+const MEMBER_PARTITIONS: usize = 22;
+
 pub(super) struct Reader {
     shared: Arc<Shared>,
     caller: Arc<Caller>,
@@ -86,6 +89,8 @@ pub(super) struct Terms {
     pub(super) is_stream: bool,
     /// Its client takes only a few records at a time.
     pub(super) is_paced: bool,
+    /// Its call is a member of a group, which takes more memory.
+    pub(super) is_member: bool,
     pub(super) survey: Survey,
 }
 
@@ -166,6 +171,7 @@ impl Terms {
             leader_wait_max: Duration::MAX,
             is_stream: true,
             is_paced: false,
+            is_member: false,
             survey: Survey::None,
         }
     }
@@ -288,6 +294,8 @@ impl Reader {
 
     fn hold(&mut self, count: usize) -> Result<(), Error> {
         let user = &self.caller.identity.principal;
+        let count =
+            if self.terms.is_member { MEMBER_PARTITIONS + count + count / 2 } else { count };
         self.shared.budgets.hold_partitions(&mut self.tracks_memory, user, count)
     }
 

@@ -74,7 +74,9 @@ async fn follow(
     messages: &Messages,
     unlisted: &mut Unlisted,
 ) -> Result<(), Error> {
+    let unstarted = shared.budgets.hold_unstarted(&context.caller.identity.principal)?;
     let Some(first) = requests.message().await.map_err(unreadable)? else { return Ok(()) };
+    drop(unstarted);
     let Some(Message::Start(mut start)) = first.message else {
         return Err(Error::invalid_request("the first message must be start"));
     };

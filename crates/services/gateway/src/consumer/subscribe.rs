@@ -74,12 +74,14 @@ async fn subscribe(
     room: Room,
     messages: &Messages,
 ) -> Result<(), Error> {
+    let unstarted = shared.budgets.hold_unstarted(&context.caller.identity.principal)?;
     let first = tokio::select! {
         () = messages.closed() => return Ok(()),
         () = shared.stopped() => return Err(stopping_error()),
         () = context.deadline.passed() => return Err(too_late()),
         first = requests.try_next() => first.map_err(unreadable)?,
     };
+    drop(unstarted);
     let Some(first) = first else { return Ok(()) };
     let Some(Message::Start(mut start)) = first.message else {
         return Err(Error::invalid_request("the first message must be start"));
@@ -92,8 +94,12 @@ async fn subscribe(
     options.check_rights(shared.rights(&context)?)?;
     let terms =
         Terms::new(options.form, options.isolation, options.rack.clone(), options.max_bytes);
-    let mut reader =
-        Reader::new(&shared, &context.caller, room, Terms { is_paced: options.is_paced, ..terms });
+    let mut reader = Reader::new(
+        &shared,
+        &context.caller,
+        room,
+        Terms { is_paced: options.is_paced, is_member: true, ..terms },
+    );
     // A stream that does not fit even without partitions is refused before it joins.
     reader.add(std::iter::empty())?;
     let draining = shared.drain.enter().ok_or_else(stopping_error)?;

@@ -52,7 +52,7 @@ const ANSWERS_WAITING_MAX: usize = 64;
 const ROOM_PAUSE: Duration = Duration::from_millis(20);
 
 /// A stream counts like a reader of so many partitions, because its client's window is in memory too.
-const COUNTED_PARTITIONS: usize = 12;
+const COUNTED_PARTITIONS: usize = 8;
 
 type Delivering<'a> = BoxFuture<'a, Result<proto::ProduceResponse, Error>>;
 type Answers = mpsc::Sender<Result<Leased<proto::ProduceStreamResponse>, Status>>;

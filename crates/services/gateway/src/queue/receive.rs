@@ -75,8 +75,7 @@ async fn receive(
             () = context.deadline.passed() => Err(too_late()),
         }
     };
-    let mut unstarted = None;
-    shared.budgets.hold_partitions(&mut unstarted, &context.caller.identity.principal, 0)?;
+    let unstarted = shared.budgets.hold_unstarted(&context.caller.identity.principal)?;
     let first = tokio::select! {
         result = interrupted() => return result,
         first = requests.try_next() => first.map_err(unreadable)?,

@@ -29,7 +29,7 @@ fn assert_refused(status: Status) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_that_does_not_fit_is_refused_until_another_has_ended() {
-    let rig = Rig::start(&[("wide", 30), ("narrow", 1)]).await;
+    let rig = Rig::start(&[("wide", 25), ("narrow", 1)]).await;
     let nodes = &rig.nodes;
     // One user has room for one call on each topic.
     let options = GatewayOptions { calls_bytes_max: 64 << 10, ..Default::default() };
@@ -52,10 +52,11 @@ async fn a_call_that_does_not_fit_is_refused_until_another_has_ended() {
     assert_refused(read("wide").await.unwrap_err());
     assert_refused(take().await.unwrap_err());
     let _narrow = read("narrow").await.unwrap();
+    // The refusal comes without headers before it, so that gRPC's retry policy applies.
     let writer = ProducerClient::new(channel.clone()).produce_stream(stream::pending()).await;
-    assert_refused(writer.unwrap().into_inner().message().await.unwrap_err());
+    assert_refused(writer.unwrap_err());
     let worker = QueueClient::new(channel.clone()).receive(stream::pending()).await;
-    assert_refused(worker.unwrap().into_inner().message().await.unwrap_err());
+    assert_refused(async { worker?.into_inner().message().await }.await.unwrap_err());
 
     drop(wide);
     until(async || read("wide").await.is_ok()).await;
