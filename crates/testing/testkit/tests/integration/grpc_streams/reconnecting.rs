@@ -11,7 +11,6 @@ use thalweg_testkit::network::Party;
 use thalweg_testkit::{
     Client, Library, Operator as _, Running, clients_directory, finish, sample_program, wait_until,
 };
-use tonic::Code;
 
 use super::doors::Way;
 use super::{TEST, cluster};
@@ -69,7 +68,7 @@ async fn a_refusal_passes_a_proxy_while_the_client_has_more_to_send() {
         for _ in 0..20 {
             let opened = Member::open(connect(door.address), subscription("", "orders")).await;
             let refusal = async { opened?.next().await }.await.unwrap_err();
-            assert_eq!(refusal.code(), Code::InvalidArgument, "{way:?}: {refusal}");
+            assert!(refusal.message().contains("INVALID_GROUP_ID"), "{way:?}: {refusal}");
         }
     }
 }
