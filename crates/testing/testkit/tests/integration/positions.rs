@@ -22,7 +22,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 pub(crate) use readers::Readers;
 use readers::patient;
 
-use crate::tiered_storage::holding;
+use crate::tiered_storage::{back_up, holding, on_bucket};
 
 const ONE_PARTITION: (&str, &str) = ("broker.offsets_topic_partitions", "1");
 
@@ -49,13 +49,13 @@ fn first_event_id(readers: &Readers, topic: &str) -> String {
 
 #[test]
 fn only_a_reader_that_may_hold_a_deleted_value_is_told_of_its_erased_tombstone() {
-    let Some(mut server) = Server::start("positions: tombstones") else { return };
+    let (test, bucket) = ("positions: tombstones", tempfile::tempdir().unwrap());
+    let Some(mut server) = on_bucket(test, bucket.path()) else { return };
     server.ok("config set cluster log.cleaner.backoff.ms=100");
     let readers = Readers::of_server(&server);
     let cases = [("local", false), ("tiered", true)].map(|(topic, is_tiered)| {
-        server.ok(&format!(
-            "topic create {topic} --config cleanup.policy=compact --config remote.storage.enable={is_tiered}"
-        ));
+        let tiering = format!("--config remote.storage.enable={is_tiered}");
+        server.ok(&format!("topic create {topic} --config cleanup.policy=compact {tiering}"));
         write(&server, topic, "ann=1 bob=1");
         let stale = readers.cursors_at_end(topic);
         write(&server, topic, "cid=1 bob dee=1");
@@ -82,6 +82,14 @@ fn only_a_reader_that_may_hold_a_deleted_value_is_told_of_its_erased_tombstone()
     server.kill();
     server.restart();
     check(&server);
+
+    // A restored replica has erased nothing itself, and neither has the remote log of the topic that was compacted on the disk.
+    server.ok("config set topic local remote.storage.enable=true");
+    let id = back_up(&server);
+    server.kill();
+    let Some(heir) = on_bucket(test, bucket.path()) else { return };
+    heir.ok(&format!("cluster restore --from {id} --execute"));
+    check(&heir);
 }
 
 #[test]

@@ -63,11 +63,11 @@ fn doctor(server: &impl Operator) -> String {
 }
 
 /// Takes a backup, and returns the cluster's id.
-fn back_up(server: &impl Operator) -> String {
+pub(crate) fn back_up(server: &impl Operator) -> String {
     server.json("backup now")[0]["backup"]["cluster_id"].as_str().expect("it has an id").to_owned()
 }
 
-fn on_bucket(test: &str, bucket: &Path) -> Option<Server> {
+pub(crate) fn on_bucket(test: &str, bucket: &Path) -> Option<Server> {
     let url = bucket.display().to_string();
     Server::start_with(
         test,
