@@ -43,6 +43,9 @@ impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (count, Offset(from), Offset(to)) = (self.count(), self.from, self.resume.offset);
         match self.cause {
+            Cause::Deleted if count == 1 => {
+                write!(f, "1 record was deleted before it was read (offset {from})")
+            }
             Cause::Deleted => {
                 write!(
                     f,
