@@ -41,10 +41,16 @@ impl Way {
     }
 
     pub(super) fn open(self, cluster: &Cluster, gateway: Party) -> Door {
-        let grpc = cluster.listener_itself(gateway, "grpc");
+        match self {
+            Self::Edge => edge(cluster, gateway),
+            _ => self.open_to(cluster.listener_itself(gateway, "grpc")),
+        }
+    }
+
+    pub(super) fn open_to(self, grpc: SocketAddr) -> Door {
         match self {
             Self::Direct => Door { address: grpc, _proxy: Box::new(()) },
-            Self::Edge => edge(cluster, gateway),
+            Self::Edge => panic!("the edge needs all of a gateway's listeners"),
             Self::Nginx => proxy("nginx", grpc, "-e stderr -p . -c config", around_nginx),
             Self::Haproxy => proxy("haproxy", grpc, "-db -f config", str::to_owned),
         }

@@ -25,7 +25,8 @@ fn the_first_sample_and_the_command_line_go_on_behind_a_proxy_whose_gateway_is_k
         return;
     }
     let Some(mut cluster) = cluster(1) else { return };
-    let doors = ways.map(|way| (way, way.open(&cluster, GATEWAY)));
+    // Only this address outlasts a restart.
+    let doors = ways.map(|way| (way, way.open_to(cluster.grpc(1))));
     let mut workers = Vec::new();
     for (way, door) in &doors {
         let address = door.address.to_string();
