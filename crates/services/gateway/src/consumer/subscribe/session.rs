@@ -14,8 +14,8 @@ use thalweg_access::Rights;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::stubs::Encoded;
 use thalweg_rpc::Error;
-use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation::Read;
+use thalweg_types::{ErrorCode, TopicId, TopicName};
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
@@ -66,6 +66,8 @@ pub(super) struct Session {
     /// The slots want other records than the reader has been told.
     must_steer: bool,
     detours: BTreeMap<Name, Detour>,
+    /// Of the topics that it has read.
+    topic_ids: BTreeMap<TopicName, Option<TopicId>>,
     /// Each with the number of times that it is to be sent.
     notices: VecDeque<(Told, usize)>,
     /// New partitions that start at the log's end. The client is told of them after the first attempt to commit that.
@@ -110,6 +112,7 @@ impl Session {
             reader,
             must_steer: false,
             detours: BTreeMap::new(),
+            topic_ids: BTreeMap::new(),
             notices: VecDeque::new(),
             untold: BTreeMap::new(),
             revocation: None,
@@ -240,6 +243,10 @@ impl Session {
             Some(Asked::Seek(positions)) => {
                 for (name, offset) in self.positions(positions)? {
                     self.slots.seek(&name, offset);
+                    // The reader finds the gap again, if it lies on the new way.
+                    if matches!(self.detours.get(&name), Some(Detour::To(_))) {
+                        self.detours.remove(&name);
+                    }
                 }
                 self.must_steer = true;
                 Ok(())

@@ -43,8 +43,9 @@ struct Slot {
     last_ack: Option<i64>,
     /// Too many records were sent after the first unfinished one.
     is_full: bool,
-    /// The client has chosen the offset, and no record has come from there.
-    is_sought: bool,
+    /// Reading has gone on here after deleted records. Nothing is committed until an acknowledgement from here on shows that the client has
+    /// read the warning, so that otherwise the next member gets it.
+    skipped_to: Option<i64>,
     is_paused: bool,
     is_revoking: bool,
 }
@@ -75,7 +76,7 @@ impl Slot {
             stuck: None,
             last_ack: None,
             is_full: false,
-            is_sought: false,
+            skipped_to: None,
             is_paused: false,
             is_revoking: false,
         }
@@ -157,21 +158,23 @@ impl Slots {
         self.slots.get(name).is_some_and(|slot| slot.is_waiting() && offset < slot.sent)
     }
 
-    pub(super) fn is_sought(&self, name: &Name) -> bool {
-        self.slots.get(name).is_some_and(|slot| slot.is_sought)
+    pub(super) fn is_at(&self, name: &Name, next: Offset) -> bool {
+        self.slots.get(name).is_some_and(|slot| slot.next == next.0)
     }
 
     /// Goes on after a change of the log.
     pub(super) fn go_on(&mut self, name: &Name, offset: i64) {
         if let Some(slot) = self.slots.get_mut(name) {
+            let has_skipped = slot.skipped_to.is_some() || offset > slot.next;
             slot.jump_to(offset);
+            slot.skipped_to = has_skipped.then_some(offset);
         }
     }
 
     /// Reading goes on at `next`; the client has been sent records up to `records_end`, if any.
     pub(super) fn sent(&mut self, name: &Name, records_end: Option<i64>, next: Offset) {
         if let Some(slot) = self.slots.get_mut(name) {
-            (slot.next, slot.is_sought) = (slot.next.max(next.0), false);
+            slot.next = slot.next.max(next.0);
             let furthest = self.furthest.entry(name.clone()).or_insert(slot.next);
             *furthest = slot.next.max(*furthest);
             slot.sent = slot.sent.max(records_end.unwrap_or(slot.sent));
@@ -201,6 +204,7 @@ impl Slots {
         }
         self.has_acked_all |= slot.is_waiting() && next >= slot.sent;
         (slot.acknowledged, slot.last_ack) = (slot.acknowledged.max(next), Some(next));
+        slot.skipped_to.take_if(|offset| next > *offset);
         slot.unfinished.remove_before(next);
         slot.settle();
         if self.style == Style::ByRecord {
@@ -231,7 +235,7 @@ impl Slots {
     pub(super) fn seek(&mut self, name: &Name, offset: i64) {
         if let Some(slot) = self.slots.get_mut(name).filter(|slot| !slot.is_revoking) {
             slot.jump_to(offset);
-            slot.is_sought = true;
+            slot.skipped_to = None;
         }
     }
 
@@ -269,7 +273,7 @@ impl Slots {
         let is_new = |slot: &Slot| {
             slot.committed != Some(slot.acknowledged) || slot.is_noted != slot.is_stuck()
         };
-        let news = self.slots.iter().filter(|(_, slot)| is_new(slot));
+        let news = self.slots.iter().filter(|(_, slot)| is_new(slot) && slot.skipped_to.is_none());
         news.map(|(name, slot)| (name.clone(), slot.position())).collect()
     }
 
@@ -372,6 +376,18 @@ mod tests {
         slots.acknowledge(&name(1), 22).unwrap();
         assert!(slots.can_give_up());
         assert_eq!(slots.revoking(), [name(0), name(1)]);
+    }
+
+    #[test]
+    fn deleted_records_are_committed_only_with_a_record_that_followed_their_warning() {
+        let mut slots = slots();
+        slots.sent(&name(0), Some(12), Offset(12));
+        slots.go_on(&name(0), 30);
+        slots.sent(&name(0), Some(31), Offset(31));
+        slots.acknowledge(&name(0), 12).unwrap();
+        assert_eq!(slots.to_commit(), BTreeMap::new());
+        slots.acknowledge(&name(0), 31).unwrap();
+        assert_eq!(slots.to_commit(), BTreeMap::from([(name(0), GroupOffset::at(31))]));
     }
 
     #[test]

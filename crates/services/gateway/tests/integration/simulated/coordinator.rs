@@ -99,6 +99,11 @@ impl Cores for Asking<'_> {
     /// The consumer protocol answers every call at once.
     async fn ask_group(&self, group: &str, request: groups::Request) -> groups::Response {
         let mut world = self.0.world.lock();
+        if let groups::Request::FetchOffsets(fetch) = &request {
+            for partition in fetch.topics.iter().flatten().flat_map(|topic| &topic.partitions) {
+                world.groups.get_mut(group).unwrap().assignments[partition.0 as usize] += 1;
+            }
+        }
         let call =
             GroupCall { token: Token(0), client: self.1.clone(), fresh: Uuid::ZERO, request };
         let mut effects = self.0.core.lock().handle(call, &*world, now(&world));

@@ -12,7 +12,7 @@ use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
 use super::client::{Client, End};
-use super::log::Written;
+use super::log::{Fate, Written};
 use super::progress::Place;
 use super::report::{Event, Rule};
 use super::world::{PARTITIONS_MAX, World};
@@ -25,6 +25,8 @@ pub(super) struct Work {
     finished: BTreeSet<(usize, usize)>,
     /// The lives and partitions in which the group has an offset.
     committed: BTreeSet<(u8, usize)>,
+    /// How often its present stream has been given each partition. A record of an earlier time comes again only if the log still has it.
+    pub(super) assignments: [u8; PARTITIONS_MAX],
 }
 
 impl World {
@@ -36,7 +38,11 @@ impl World {
         let log = &self.topics[work.topic].logs[partition];
         work.committed.insert((log.life, partition));
         let unfinished = work.unfinished.iter().filter(|it| it.0 == partition);
-        let is_passed = |it: &Written| it.life == log.life && it.offset < offset;
+        let is_passed = |it: &Written| {
+            it.life == log.life
+                && it.offset < offset
+                && (it.fate == Fate::Kept || work.assignments[partition] < 2)
+        };
         if let Some(passed) = unfinished.map(|it| log.written[it.1]).find(is_passed) {
             let what =
                 format!("{group}: {partition}: committed {offset}, past the unfinished {passed:?}");
@@ -195,7 +201,7 @@ impl Client {
             let is_fixed = work.committed.contains(&(log.life, partition));
             *place = Place { next, is_fixed, life: Some(log.life), ..Place::default() };
         }
-        work.unfinished.clear();
+        (work.unfinished, work.assignments) = Default::default();
     }
 
     fn work(&self, group: &str, change: impl FnOnce(&mut Work) -> bool) {

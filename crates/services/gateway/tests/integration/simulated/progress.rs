@@ -107,7 +107,9 @@ impl Progress {
                 _ => return broken(Rule::NothingPassedOver, format!("but not {passed:?}")),
             }
         }
-        let clean_to = place.clean_to.or(Some(log.cleaned_to));
+        // The model has forgotten how clean a deleted topic was.
+        let clean_to = if got.life == log.life { log.cleaned_to } else { i64::MAX };
+        let clean_to = place.clean_to.or(Some(clean_to));
         self.places[partition] = Place { next: serial + 1, clean_to, ..Place::at(0, called_at) };
         Ok(())
     }

@@ -38,7 +38,7 @@ const USERS: usize = 4;
 
 const BUDGET_BYTES: usize = 256 << 10;
 /// Not quite enough for all clients at once.
-const CALLS_BYTES: usize = (CLIENTS - 2) * (16 << 10);
+const CALLS_BYTES: usize = CLIENTS * (22 << 10);
 /// Checking and counting are two steps, so each thread may exceed the budget by one message.
 const ALLOWANCE_BYTES: usize = VALUE_BYTES_MAX + (1 << 10);
 const _: () = assert!(MESSAGE_BYTES_MAX as usize <= VALUE_BYTES_MAX);

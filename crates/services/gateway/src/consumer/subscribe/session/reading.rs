@@ -95,16 +95,21 @@ impl Session {
         let mut positions = Vec::new();
         for (partition, query) in placed {
             let (name, is_end) = (name_of(&partition), query == Some(OffsetQuery::Latest));
-            let offset = self.reader.tracks()[&partition].position.offset.0;
+            let Track { position, topic_id, .. } = self.reader.tracks()[&partition];
+            let offset = position.offset.0;
             if let Some(commit) = &mut self.commit {
                 commit.positions.remove(&name);
             }
             let has_started_anew = self.detours.remove(&name).is_some();
-            match (self.slots.place(&name, offset, is_end), is_end) {
-                (false, _) if has_started_anew => self.warn(format!(
+            // The coordinator may have taken the old topic away before the reader has noticed.
+            let earlier_id = self.topic_ids.insert(partition.topic.clone(), topic_id);
+            if has_started_anew || earlier_id.is_some_and(|id| id != topic_id) {
+                self.warn(format!(
                     "{partition}: the topic was deleted, with any records that were not read. \
                      Reading goes on at offset {offset} of the topic that has its name now"
-                ))?,
+                ))?;
+            }
+            match (self.slots.place(&name, offset, is_end), is_end) {
                 (false, _) => {}
                 (true, true) => drop(self.untold.insert(name, offset)),
                 (true, false) => positions.push((name, offset)),
@@ -120,17 +125,18 @@ impl Session {
     /// A group has nobody to ask, so it goes on at the first record that it may not have seen.
     fn pass(&mut self, partition: &TopicPartition, gap: Gap) -> Result<(), Error> {
         let name = name_of(partition);
+        if !self.slots.is_at(&name, gap.from) {
+            // A seek has overtaken it.
+            self.must_steer = true;
+            return Ok(());
+        }
         let resume = match (gap.cause, self.options.reset) {
             // A missed tombstone leaves the offset as valid as it was.
             (Cause::Erased, _) => gap.resume,
             (_, Reset::Refuse) => {
                 return Err(self.options.refusal(format_args!("{partition}: {gap}")));
             }
-            (Cause::BeyondEnd(end), reset)
-                if reset == Reset::Latest || self.slots.is_sought(&name) =>
-            {
-                Position::at(end)
-            }
+            (Cause::BeyondEnd(end), Reset::Latest) => Position::at(end),
             _ => gap.resume,
         };
         self.detours.insert(name, Detour::To(resume));

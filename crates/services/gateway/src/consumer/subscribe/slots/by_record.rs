@@ -79,6 +79,7 @@ impl Slots {
                 slot.rewind(offset + 1);
                 self.has_reopened = true;
             }
+            slot.skipped_to.take_if(|first| offset >= *first);
             slot.unfinished.remove(offset);
             run_count += slot.unfinished.run_count();
             self.has_reopened |= slot.advance();
