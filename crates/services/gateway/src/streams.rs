@@ -38,7 +38,7 @@ pub(crate) type Responses<T> = BoxStream<'static, Result<T, Status>>;
 pub(crate) type Leased<T> = (T, Option<Lease>);
 
 /// Starts a stream, and answers once it has a first response, or is [accepted](Room::accept) or refused. gRPC retries a call only if its
-/// error comes without headers before it (gRFC A6).
+/// error comes without headers before it (gRPC proposal `A6`).
 pub(crate) async fn open<Q, T: Send + 'static>(
     request: Request<Q>,
     start: impl FnOnce(Request<Q>, CallContext, Room) -> Responses<T>,
