@@ -98,7 +98,7 @@ async fn a_grpc_caller_reaches_the_coordinator() {
     };
     let message = Some(consumer::subscribe_request::Message::Start(start));
     let requests = tokio_stream::once(consumer::SubscribeRequest { message });
-    let _stream = client.subscribe(requests.chain(tokio_stream::pending())).await.unwrap();
+    let _stream = client.subscribe(requests.chain(tokio_stream::pending())).await;
     assert_eq!(rig.next_caller().await, caller);
 }
 
