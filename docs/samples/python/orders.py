@@ -37,7 +37,7 @@ def persist(attempt: Callable[[], object]) -> object:
             return attempt()
         except grpc.RpcError as error:
             # A proxy that loses its gateway breaks the call off. Only the server's errors have this metadata.
-            is_cut_off = error.code().name in ("INTERNAL", "CANCELLED", "UNKNOWN") and "thalweg-error" not in dict(error.trailing_metadata() or ())
+            is_cut_off = error.code().name in ("INTERNAL", "CANCELLED", "UNKNOWN") and all(it.key != "thalweg-error" for it in error.trailing_metadata() or ())
             if error.code().name not in ("UNAVAILABLE", "DEADLINE_EXCEEDED") and not is_cut_off:
                 sys.exit(error.details())
             time.sleep(0.1)
