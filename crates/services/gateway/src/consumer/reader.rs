@@ -258,7 +258,10 @@ impl Reader {
             is_changed |= std::mem::replace(&mut track.end, offsets.end) != offsets.end;
             track.max_bytes = max_bytes;
             if offsets.start != track.position.offset {
-                track.move_to(Position::at(offsets.start));
+                // A stream that goes back stays in the log that it has read, so it must still notice if that was replaced.
+                let stays = self.terms.is_stream && offsets.start < track.position.offset;
+                let known = if stays { track.position } else { Position::at(offsets.start) };
+                track.move_to(Position { offset: offsets.start, ..known });
                 moved.insert(name.clone());
             } else if track.stage == Stage::Stopped {
                 track.stage = Stage::Behind;

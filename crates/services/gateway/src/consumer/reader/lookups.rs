@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use thalweg_invariants::{Mutant, mutant};
-use thalweg_routes::{OffsetQuery, Position};
+use thalweg_routes::{EpochEnd, OffsetQuery, Position};
 use thalweg_rpc::Error;
 use thalweg_types::{Caller, ErrorCode, IsolationLevel, LeaderEpoch, Offset, TopicPartition};
 use tokio::time::{Instant, sleep};
@@ -171,17 +171,21 @@ impl Logs {
             return Ok(Found::Nothing);
         }
         let (from, start) = (position.offset, self.find(name, OffsetQuery::Earliest).await?);
-        let (cause, offset) = match parted {
-            _ if from < start => (Cause::Deleted, start),
-            Some(offset) => (Cause::Replaced, offset.max(start)),
+        let first = EpochEnd { epoch: LeaderEpoch::NONE, end_offset: start };
+        let (cause, EpochEnd { epoch, end_offset }) = match parted {
+            _ if from < start => (Cause::Deleted, first),
+            Some(shared) if shared.end_offset > start => (Cause::Replaced, shared),
+            Some(_) => (Cause::Replaced, first),
             None => {
                 match self.list(name, OffsetQuery::Latest, IsolationLevel::ReadUncommitted).await? {
-                    Some(end) if from > end => (Cause::BeyondEnd(end), start),
+                    Some(end) if from > end => (Cause::BeyondEnd(end), first),
                     _ => return Ok(Found::Nothing),
                 }
             }
         };
-        Ok(Found::Gap(Gap { cause, from, resume: Position::at(offset) }))
+        // The log may change again before the next record is read.
+        let resume = Position { offset: end_offset, epoch, ..*position };
+        Ok(Found::Gap(Gap { cause, from, resume }))
     }
 
     /// The first offset from which the log may differ from what was read, if that is before the position (KIP-320).
@@ -190,7 +194,7 @@ impl Logs {
         name: &TopicPartition,
         position: &Position,
         next_epoch: Option<LeaderEpoch>,
-    ) -> Result<Option<Offset>, Error> {
+    ) -> Result<Option<EpochEnd>, Error> {
         let end_of = async |epoch: LeaderEpoch| match epoch.0 {
             ..0 => Ok(None),
             _ => self.shared.broker.epoch_end(name.clone(), epoch).await,
@@ -199,7 +203,7 @@ impl Logs {
         let Some(end) = end_of(position.epoch).await? else { return Ok(None) };
         let is_short = end.end_offset < position.offset && !mutant!(Mutant::M138);
         if end.epoch == position.epoch {
-            return Ok(is_short.then_some(end.end_offset));
+            return Ok(is_short.then_some(end));
         }
         if !is_short && next_epoch.is_none_or(|epoch| epoch > position.epoch) {
             return Ok(None);
@@ -207,7 +211,9 @@ impl Logs {
         // The reader's epoch is missing, and the one before it may go on for longer here than it did in the log that was read. For
         // example, its leader returns with records that it had never committed. Only the epochs before that are surely the same.
         let before = end_of(LeaderEpoch(end.epoch.0 - 1)).await?;
-        Ok(Some(before.map_or(Offset::ZERO, |it| it.end_offset).min(position.offset)))
+        let shared =
+            before.unwrap_or(EpochEnd { epoch: LeaderEpoch::NONE, end_offset: Offset::ZERO });
+        Ok(Some(EpochEnd { end_offset: shared.end_offset.min(position.offset), ..shared }))
     }
 
     async fn find(&self, name: &TopicPartition, query: OffsetQuery) -> Result<Offset, Error> {

@@ -70,9 +70,9 @@ pub(super) enum Fate {
 impl Log {
     /// Leaves the empty log of the next topic of this name.
     pub(super) fn delete(&mut self, at: Step) {
-        let Self { written, life, mut deleted_at, .. } = std::mem::take(self);
+        let Self { written, life, cut_at, mut deleted_at, .. } = std::mem::take(self);
         deleted_at.push(at);
-        *self = Self { written, life: life + 1, deleted_at, ..Self::default() };
+        *self = Self { written, life: life + 1, cut_at, deleted_at, ..Self::default() };
     }
 
     pub(super) fn append(

@@ -198,7 +198,8 @@ impl Client {
             let log = &topic.logs[partition];
             let owed = work.unfinished.iter().filter(|it| it.0 == partition).map(|it| it.1);
             let next = owed.chain([place.next]).min().unwrap();
-            let is_fixed = work.committed.contains(&(log.life, partition));
+            let has_begun = log.written[..place.next].last().is_some_and(|it| it.life == log.life);
+            let is_fixed = has_begun && work.committed.contains(&(log.life, partition));
             *place = Place { next, is_fixed, life: Some(log.life), ..Place::default() };
         }
         (work.unfinished, work.assignments) = Default::default();
