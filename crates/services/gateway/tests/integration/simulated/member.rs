@@ -197,6 +197,7 @@ impl Client {
         for (partition, place) in self.progress.places.iter_mut().enumerate() {
             let log = &topic.logs[partition];
             let owed = work.unfinished.iter().filter(|it| it.0 == partition).map(|it| it.1);
+            let owed = owed.filter(|serial| log.written[*serial].life == log.life);
             let next = owed.chain([place.next]).min().unwrap();
             let has_begun = log.written[..place.next].last().is_some_and(|it| it.life == log.life);
             let is_fixed = has_begun && work.committed.contains(&(log.life, partition));
