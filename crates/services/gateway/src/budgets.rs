@@ -7,7 +7,7 @@ use thalweg_rpc::unsent::{Budget, Share};
 use thalweg_types::ErrorCode;
 use tokio::sync::Semaphore;
 
-use crate::service::GatewayOptions;
+use crate::options::GatewayOptions;
 
 /// While memory is short, so many slow readers fetch their backlog at a time. A fast reader's fetch waits behind no more than these.
 const SLOW_FETCHES_MAX: usize = 4;

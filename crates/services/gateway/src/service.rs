@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use thalweg_controller_client::ControllerClient;
-use thalweg_kafka::faults::Faults;
 use thalweg_login::Authenticator;
-use thalweg_metadata_core::{Endpoint, NodeRole};
+use thalweg_metadata_core::NodeRole;
 use thalweg_metadata_feed::Feed;
 use thalweg_panics::essential;
 use thalweg_proto::admin::v1::admin_server::AdminServer;
@@ -20,8 +19,7 @@ use thalweg_proto::queue::v1::queue_server::QueueServer;
 use thalweg_proto::registry::v1::registry_server::RegistryServer;
 use thalweg_proto::security::v1::security_server::SecurityServer;
 use thalweg_rpc::{
-    GrpcService, MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, Routes, Server, ServerHandle, ServerOptions,
-    StreamLimit,
+    GrpcService, MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, Routes, Server, ServerHandle, StreamLimit,
 };
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -34,6 +32,7 @@ use crate::faults::faulty;
 use crate::groups::lag_monitor;
 use crate::health::Health;
 use crate::mirror::{self, MirrorService};
+use crate::options::GatewayOptions;
 use crate::producer::ProducerService;
 use crate::queue::QueueService;
 use crate::reflection::with_reflection;
@@ -41,48 +40,13 @@ use crate::registry::Registry;
 use crate::registry::{self, RegistryService};
 use crate::rights::guarded;
 use crate::security::SecurityService;
-use crate::shared::{Parts, REQUEST_ID_WINDOW_MS, Shared};
+use crate::shared::{Parts, Shared};
 use crate::streams::STREAM_PATHS;
 use crate::throttle::throttled;
 
 /// Counts the streams of the public services apart from their calls.
 pub fn stream_limit(count_max: usize) -> StreamLimit {
     StreamLimit { paths: STREAM_PATHS, count_max, name: "open streams (gateway.grpc.streams_max)" }
-}
-
-/// What a gateway allows.
-#[derive(Debug, Clone)]
-pub struct GatewayOptions {
-    pub server: ServerOptions,
-    /// How long a stream of records waits for a partition's next leader before it reports the error and follows the partition no longer.
-    pub leader_wait_max: Duration,
-    /// Memory for responses that clients have not read yet.
-    pub unsent_bytes_max: usize,
-    /// Memory for records that were read ahead, and as much for those on their way to a queue's workers. `None`: half of the above.
-    pub fetched_bytes_max: Option<usize>,
-    /// Memory for calls and their partitions.
-    pub calls_bytes_max: usize,
-    /// How often the lag of groups is looked up for the metrics; zero: never.
-    pub lag_interval: Duration,
-    /// How long the brokers remember a request id.
-    pub request_id_window_ms: i64,
-    /// Clients' calls pass these, but those through [`GatewayHandle::services`] do not.
-    pub faults: Option<Faults>,
-}
-
-impl Default for GatewayOptions {
-    fn default() -> Self {
-        Self {
-            server: ServerOptions { name: Endpoint::PUBLIC.to_owned(), ..ServerOptions::default() },
-            leader_wait_max: Duration::from_secs(60),
-            unsent_bytes_max: 256 << 20,
-            fetched_bytes_max: None,
-            calls_bytes_max: 1 << 30,
-            lag_interval: Duration::from_secs(30),
-            request_id_window_ms: REQUEST_ID_WINDOW_MS,
-            faults: None,
-        }
-    }
 }
 
 /// The gateway could not be started.

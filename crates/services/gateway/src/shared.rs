@@ -19,15 +19,13 @@ use crate::budgets::Budgets;
 use crate::drain::Drain;
 use crate::idle_workers::IdleWorkers;
 use crate::metrics::Metrics;
+use crate::options::REQUEST_ID_WINDOW_MS;
 use crate::ticks::Ticks;
 use crate::topic_configs::TopicConfigs;
 use crate::turns::Turns;
 
 /// Longest wait for this node to see a change it has made itself. The change stands in any case.
 pub(crate) const OWN_CHANGE_WAIT_MAX: Duration = Duration::from_secs(5);
-
-/// The default time from a request to its id's expiry.
-pub(crate) const REQUEST_ID_WINDOW_MS: i64 = 300_000;
 
 /// The parts a gateway is made of.
 pub struct Parts {
