@@ -309,7 +309,8 @@ async fn a_seek_reads_on_elsewhere_and_is_what_is_committed() {
     member.ack(0, 2).await;
     assert_eq!(member.commit().await, []);
     assert_eq!(committed(&rig).await, [(0, Some(2))]);
-    // Beyond the end of the log: the reset says where.
+    // Beyond the end of the log: the reset says where. Going back waits until all that was sent is acknowledged.
+    member.ack(0, 3).await;
     member.say(Asked::Seek(positions(0, 999))).await;
     let from_the_start = member.records(3).await;
     assert_eq!(from_the_start[0].1, "a");
