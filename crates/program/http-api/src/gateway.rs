@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderName, Request, Response};
-use thalweg_kafka::faults::CloseFlag;
+use thalweg_kafka::faults::{CloseFlag, Target};
 use thalweg_login::HttpSession;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
@@ -31,6 +31,8 @@ pub(crate) struct Gateway {
     session: Option<Arc<HttpSession>>,
     passed_on: HeaderMap,
     close_flag: Option<CloseFlag>,
+    /// Its calls get the faults that tests order for this method, in place of those for their own.
+    pub(crate) faults_of: Option<&'static str>,
     /// The services count their responses here, and the request's own response continues the count.
     pub(crate) outlet: Outlet,
 }
@@ -61,6 +63,7 @@ impl Gateway {
             connected: Arc::clone(&client.connected),
             session,
             close_flag,
+            faults_of: None,
             outlet: Outlet::default(),
             passed_on: names
                 .filter_map(|name| Some((name.clone(), headers.get(name)?.clone())))
@@ -120,6 +123,9 @@ impl Service<Request<Body>> for Gateway {
         }
         if let Some(flag) = &self.close_flag {
             request.extensions_mut().insert(flag.clone());
+            if let Some(path) = self.faults_of {
+                request.extensions_mut().insert(Target::Grpc(path.to_owned()));
+            }
         }
         tower::util::Oneshot::new(self.parts.services.clone(), request)
     }

@@ -13,7 +13,7 @@ use futures_util::stream;
 use http::{HeaderMap, Request, Response};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
-use thalweg_kafka::faults::{CloseFlag, Fault, Faults};
+use thalweg_kafka::faults::{CloseFlag, Fault, Faults, Target};
 use thalweg_rpc::{ClientId, Error, GrpcService};
 use tokio::time::sleep;
 use tonic::Status;
@@ -45,9 +45,13 @@ struct Framing {
 
 pub(crate) fn faulty(service: GrpcService, faults: Faults) -> GrpcService {
     GrpcService::new(service_fn(move |request: Request<Body>| {
+        let path = match request.extensions().get() {
+            Some(Target::Grpc(path)) => path,
+            _ => request.uri().path(),
+        };
         let injector = Injector {
             faults: faults.clone(),
-            path: request.uri().path().to_owned(),
+            path: path.to_owned(),
             client_id: ClientId::of(request.headers()),
             close_flag: request.extensions().get().cloned(),
         };

@@ -26,7 +26,7 @@
 //! | what streams do when the gateway stops | `drain` |
 //! | faults that a test has ordered | `faults` |
 //! | quotas | `throttle` |
-//! | when a call may fetch and send records, and how many | `room`, `budgets`, `consumer::hands` |
+//! | when a call may fetch and send records, and how many | `room`, `budgets`, `consumer::reader` |
 //! | sharing threads among users | `turns` |
 //! | reading the audit log | `security::audit` |
 

@@ -82,7 +82,7 @@ pub(crate) async fn open(call: Call<'_>, topic: &str) -> Result<Response, Proble
     let mut reading = Reading::new(call.gateway, topic, from, query).await?;
     (reading.request.follow, reading.request.max_bytes) = (true, MESSAGE_BYTES);
     // An out-of-range position or an invalid filter must fail with a status, or a browser would reconnect endlessly.
-    let (responses, ReadResponse { cursor, .. }) = reading.open().await?;
+    let (responses, ReadResponse { cursor, .. }) = reading.open(false).await?;
     // Without an id, a reader from `latest` that is cut off before its first record would resume at a later end.
     let greeting = format!("{RETRY}id: {cursor}\n\n").into_bytes();
     let follower = Follower { reading, responses, cursor };

@@ -122,7 +122,7 @@ impl Page {
     /// Adds the records of one Read. The first must come before `until`.
     async fn fill(&mut self, outlet: &Outlet, until: Instant) -> Result<(), Error> {
         let (began, follows) = (Instant::now(), self.reading.request.follow);
-        let (mut responses, mut response) = self.reading.open().await?;
+        let (mut responses, mut response) = self.reading.open(true).await?;
         loop {
             self.take(response).await?;
             let is_over = if self.count == 0 {

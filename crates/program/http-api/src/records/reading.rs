@@ -25,6 +25,8 @@ use crate::problem::Problem;
 use crate::query::{self, Query};
 
 const READ_PATH: &str = "/thalweg.consumer.v1.Consumer/Read";
+const FETCH_PATH: &str = "/thalweg.consumer.v1.Consumer/Fetch";
+const SEARCH_PATH: &str = "/thalweg.consumer.v1.Consumer/Search";
 
 const ISOLATIONS: [(&str, IsolationLevel); 2] = [
     ("read-committed", IsolationLevel::ReadCommitted),
@@ -127,11 +129,17 @@ impl Reading {
     }
 
     /// The call, and its first cursor. It fails if the start is out of range.
-    pub(super) async fn open(&self) -> Result<(Messages<ReadResponse>, ReadResponse), Error> {
+    pub(super) async fn open(
+        &self,
+        is_page: bool,
+    ) -> Result<(Messages<ReadResponse>, ReadResponse), Error> {
+        // Users' tests order the faults of a page under the names of the calls that return one.
+        let page = if self.request.filter.is_some() { SEARCH_PATH } else { FETCH_PATH };
+        let mut gateway = self.gateway.clone();
+        gateway.faults_of = is_page.then_some(page);
         let opening = async {
             // The generated client would keep a buffer of the largest message's size.
-            let mut responses =
-                slices::call(self.gateway.clone(), READ_PATH, &self.request).await?;
+            let mut responses = slices::call(gateway, READ_PATH, &self.request).await?;
             let first = responses.next().await?.ok_or(ErrorCode::UnknownServerError)?;
             Ok((responses, first))
         };

@@ -12,7 +12,7 @@ use thalweg_testkit::network::Party;
 use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, SecureServer};
 use thalweg_testkit::{
     Client, Cluster, Extent, Folder, Library, Release, Server, Shape, WayBack, finish,
-    rolling_upgrade, skip,
+    finish_repeatable, rolling_upgrade, skip,
 };
 
 use crate::offsets_topic::OFFSETS;
@@ -114,7 +114,7 @@ fn what_earlier_releases_offered_is_still_offered() {
         .arg(server.program())
         .arg(kept("../../../.."))
         .args([server.http(), server.kafka()].map(|address| address.to_string()));
-    let listed = finish(&mut list, b"").expect_success();
+    let listed = finish_repeatable(&mut list, b"").expect_success();
     let offered: BTreeSet<_> = listed.lines().collect();
     for release in RELEASES {
         let promised = fs::read_to_string(kept(release).join("surface.txt")).unwrap();

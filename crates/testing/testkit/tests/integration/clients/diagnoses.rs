@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::admin::v1::DiagnosisKind as Kind;
@@ -73,10 +73,13 @@ impl Stage {
         for (partition, count) in (0..).zip(per_beat.to_vec()) {
             let (channel, name) = (self.channel.clone(), name.to_owned());
             self.tasks.spawn(async move {
-                let mut beats = beats();
+                // A slow write is made up for. Otherwise a slow member would catch up on a busy machine.
+                let (mut beats, began, mut written) = (beats(), Instant::now(), 0);
                 loop {
                     beats.tick().await;
-                    produce(channel.clone(), name.clone(), partition, count).await;
+                    let due = count * (began.elapsed().as_millis() / PACE.as_millis()) as usize;
+                    produce(channel.clone(), name.clone(), partition, due - written).await;
+                    written = due;
                 }
             });
         }

@@ -140,6 +140,7 @@ fn a_request_over_http_gets_the_fault_of_its_method_and_the_console_gets_none() 
 
     for (call, page, path) in [
         ("Consumer/Fetch", "/topic/records?topic=t", "/v1/topics/t/records"),
+        ("Consumer/Search", "/topic/records?topic=t", "/v1/topics/t/records?where=offset%3E0"),
         ("Registry/ListSubjects", "/schemas", "/registry/subjects"),
     ] {
         dev.order_once(call, "error");
