@@ -21,7 +21,9 @@ kafka_address, grpc_address, topic, partition_count = sys.argv[1:]
 partitions = range(int(partition_count))
 common = {"bootstrap.servers": kafka_address, "reconnect.backoff.max.ms": 200}
 kafka_producer = kafka.Producer({**common, "enable.idempotence": True})
-kafka_consumer = kafka.Consumer({**common, "group.id": "unused", "enable.auto.commit": False, "fetch.wait.max.ms": 100})
+# At one isolation level, a gateway would give the gRPC reader what it has fetched for this one during the write before.
+reading = {"group.id": "unused", "enable.auto.commit": False, "fetch.wait.max.ms": 100, "isolation.level": "read_uncommitted"}
+kafka_consumer = kafka.Consumer({**common, **reading})
 channel = grpc.insecure_channel(grpc_address, [("grpc.enable_http_proxy", 0)])
 producer, consumer = producer_pb2_grpc.ProducerStub(channel), consumer_pb2_grpc.ConsumerStub(channel)
 
