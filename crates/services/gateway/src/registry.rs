@@ -19,9 +19,11 @@ mod rights;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{MappedRwLockReadGuard, RwLockReadGuard};
+use thalweg_access::Rights;
 use thalweg_controller_client::ControllerClient;
 use thalweg_proto::registry::v1 as proto;
-use thalweg_registry_core::Refusal;
+use thalweg_registry_core::{Id, Refusal, State, Stored};
 use thalweg_registry_feed::RegistryFeed;
 use thalweg_rpc::{CallContext, Error, REGISTRY_CODE_HEADER, context_of};
 use thalweg_types::ErrorCode;
@@ -47,11 +49,15 @@ pub(crate) struct Registry {
 /// Implements `thalweg.registry.v1.Registry`.
 pub(crate) struct RegistryService(pub(crate) Arc<Registry>);
 
-#[derive(Debug)]
-enum Failure {
-    Refused(Refusal),
-    Other(Error),
+/// One call of the service.
+#[derive(Clone, Copy)]
+struct Call<'a> {
+    registry: &'a Arc<Registry>,
+    context: &'a CallContext,
 }
+
+/// The status of a call that the registry refuses, or that fails otherwise.
+struct Failure(Status);
 
 type Answer<T> = Result<T, Failure>;
 
@@ -63,9 +69,9 @@ macro_rules! methods {
                 &self,
                 request: Request<proto::$request>,
             ) -> Result<Response<proto::$response>, Status> {
-                let context = context_of(&request);
+                let call = Call { registry: &self.0, context: &context_of(&request) };
                 self.0.check_enabled()?;
-                Ok(Response::new($answer(&self.0, request.into_inner(), &context).await?))
+                $answer(call, request.into_inner()).await.map(Response::new).map_err(|it| it.0)
             })*
         }
     };
@@ -116,14 +122,8 @@ impl Registry {
     fn check_enabled(&self) -> Result<(), Error> {
         let message = "the schema registry is off in this cluster (registry.version=0): turn it on with \
                        `thalweg cluster features registry.version=2`";
-        self.feed
-            .is_enabled()
-            .then_some(())
-            .ok_or_else(|| Error::new(ErrorCode::UnsupportedVersion, message).not_applied())
-    }
-
-    async fn catch_up(&self, context: &CallContext) -> Result<(), Error> {
-        self.feed.catch_up(patience(context)).await
+        let off = || Error::new(ErrorCode::UnsupportedVersion, message).not_applied();
+        self.feed.is_enabled().then_some(()).ok_or_else(off)
     }
 
     /// Catches up only briefly, so that records are still decoded with the known schemas while the registry's topic is down.
@@ -133,46 +133,55 @@ impl Registry {
         }
     }
 
-    async fn off_thread<T: Send + 'static>(
-        self: &Arc<Self>,
-        context: &CallContext,
-        work: impl FnOnce(&Self, &Abandoned) -> Answer<T> + Send + 'static,
-    ) -> Answer<T> {
-        let registry = Arc::clone(self);
-        self.threads.run(&context.caller, move |abandoned| work(&registry, abandoned)).await?
+    /// Of this gateway's copy. Hold the guard only briefly.
+    fn state(&self) -> MappedRwLockReadGuard<'_, State> {
+        RwLockReadGuard::map(self.feed.copy(), |copy| &copy.state)
+    }
+
+    /// Empty for an unknown id.
+    fn stored(&self, id: Id) -> Arc<Stored> {
+        self.state().schema(id).cloned().unwrap_or_default()
     }
 }
 
-/// How long to wait. It ends before the caller's deadline, so that there is time to return the reason for a failure.
-fn patience(context: &CallContext) -> Duration {
-    WAIT_MAX.min(context.deadline.remaining() / 10 * 9)
-}
+impl<'a> Call<'a> {
+    fn rights(self) -> Result<Rights<'a>, Error> {
+        self.registry.shared.rights(self.context)
+    }
 
-impl From<Refusal> for Failure {
-    fn from(refusal: Refusal) -> Self {
-        Self::Refused(refusal)
+    /// How long to wait. It ends before the caller's deadline, so that there is time to return the reason for a failure.
+    fn patience(self) -> Duration {
+        WAIT_MAX.min(self.context.deadline.remaining() / 10 * 9)
+    }
+
+    async fn catch_up(self) -> Result<(), Error> {
+        self.registry.feed.catch_up(self.patience()).await
+    }
+
+    async fn off_thread<T: Send + 'static>(
+        self,
+        work: impl FnOnce(&Registry, &Abandoned) -> Answer<T> + Send + 'static,
+    ) -> Answer<T> {
+        let (registry, caller) = (Arc::clone(self.registry), &self.context.caller);
+        self.registry.threads.run(caller, move |abandoned| work(&registry, abandoned)).await?
     }
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Self::Other(error)
+        Self(error.into())
     }
 }
 
-impl From<Failure> for Status {
-    fn from(failure: Failure) -> Self {
-        let refusal = match failure {
-            Failure::Refused(refusal) => refusal,
-            Failure::Other(error) => return error.into(),
-        };
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
         let code = match refusal.code() {
             40401..=40403 => ErrorCode::ResourceNotFound,
             42201..=42204 | 42208 => ErrorCode::InvalidRequest,
             _ => ErrorCode::PolicyViolation,
         };
-        let mut status = Self::from(Error::new(code, refusal.to_string()).not_applied());
+        let mut status = Status::from(Error::new(code, refusal.to_string()).not_applied());
         status.metadata_mut().insert(REGISTRY_CODE_HEADER, refusal.code().into());
-        status
+        Self(status)
     }
 }

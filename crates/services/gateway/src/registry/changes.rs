@@ -11,15 +11,15 @@ use thalweg_registry_core::{
     check_subject,
 };
 use thalweg_registry_feed::NotAppended;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_schema::framing::Guid;
 use thalweg_types::access::Operation::{AlterConfigs, Delete, Describe, Write};
 use thalweg_types::{ErrorCode, Outcome};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::parsing::{self, Candidate, Purpose, Reading};
+use super::parsing::{self, Candidate, Purpose};
 use super::questions::{self, settings_on_the_wire};
-use super::{Answer, Registry, patience, rights};
+use super::{Answer, Call, Registry, rights};
 
 /// Pause before a retry if the log has grown but has no new committed entries, which means that another append is in progress.
 const UNCOMMITTED_PAUSE: Duration = Duration::from_millis(2);
@@ -29,17 +29,16 @@ struct Change<'a, T> {
     action: &'static str,
     describe: &'a (dyn Fn(&T) -> String + Sync),
     decide: &'a (dyn Fn(&State) -> Result<Decision<T>, Refusal> + Sync),
-    /// What the decision's checks are about, with its subject.
-    candidate: Option<(&'a Candidate, &'a str)>,
+    /// What the decision's checks are about.
+    candidate: Option<&'a Candidate>,
 }
 
 pub(super) async fn register(
-    registry: &Arc<Registry>,
+    call: Call<'_>,
     request: proto::RegisterSchemaRequest,
-    context: &CallContext,
 ) -> Answer<proto::RegisterSchemaResponse> {
     let proto::RegisterSchemaRequest { subject, schema, normalize, imported, version } = request;
-    let rights = registry.shared.rights(context)?;
+    let rights = call.rights()?;
     check_subject(&subject)?;
     if !rights::allows(rights, Describe, &subject) {
         rights::check(rights, Write, &subject)?;
@@ -49,59 +48,42 @@ pub(super) async fn register(
         rights::check(rights, AlterConfigs, "")?;
     }
     // A copy that was cut off may end where an unclean election ends the log. The append would then succeed, and give a lost id again.
-    registry.catch_up(context).await?;
-    // An imported schema keeps the text that its id had.
-    let normalize =
-        normalize || imported.is_none() && registry.feed.copy().state.normalizes(&subject);
+    call.catch_up().await?;
     let purpose = if imported.is_some() { Purpose::Import } else { Purpose::Registration };
-    let reading = Reading { subject: subject.clone(), purpose, normalizes: normalize };
-    let candidate = parsing::candidate(registry, context, schema, reading).await?;
-    let registration = registration(subject, &candidate, normalize, version, imported)?;
-    let subject = &registration.subject;
+    let candidate = parsing::candidate(call, &subject, schema, purpose, normalize).await?;
+    let registration = registration(&candidate, version, imported)?;
     // Registering a schema that the subject already has counts as a read (E3).
-    let known = registry.feed.copy().state.registered(&registration);
-    if let Some(found) = known {
-        let version = questions::described(registry, context, subject, found, false).await?;
-        return Ok(proto::RegisterSchemaResponse { version: Some(version), added: false });
-    }
-    rights::check(rights, Write, subject)?;
-    let change = Change {
-        action: "register-schema",
-        describe: &|(number, it): &(i32, Version)| {
-            format!("{subject}: version {number}, id {}", it.id)
-        },
-        decide: &|state| {
-            state.decide_register(
-                &registration,
-                registry.feed.loss().as_ref(),
-                unix_seconds(registry),
-            )
-        },
-        candidate: Some((&candidate, subject)),
+    let known = call.registry.state().registered(&registration);
+    let (found, added) = if let Some(found) = known {
+        (found, false)
+    } else {
+        rights::check(rights, Write, &subject)?;
+        let change = Change {
+            action: "register-schema",
+            describe: &|(number, it): &(i32, Version)| {
+                format!("{subject}: version {number}, id {}", it.id)
+            },
+            decide: &|state| {
+                let loss = call.registry.feed.loss();
+                state.decide_register(&registration, loss.as_ref(), unix_seconds(call))
+            },
+            candidate: Some(&candidate),
+        };
+        commit(call, change).await?
     };
-    let (found, added) = commit(registry, context, change).await?;
     // The copy may not have the new schema yet.
-    let stored =
-        registry.feed.copy().state.schema(found.1.id).filter(|it| !it.text.is_empty()).cloned();
-    let version = questions::described_with(
-        registry,
-        context,
-        subject,
-        found,
-        stored.unwrap_or_else(|| Arc::clone(&registration.schema)),
-        false,
-    )
-    .await?;
+    let stored = call.registry.stored(found.1.id);
+    let stored = if stored.text.is_empty() { registration.schema } else { stored };
+    let version = questions::described(call, &subject, found, stored, false).await?;
     Ok(proto::RegisterSchemaResponse { version: Some(version), added })
 }
 
 fn registration(
-    subject: String,
     candidate: &Candidate,
-    normalizes: bool,
     version: i32,
     foreign: Option<proto::SubjectVersion>,
 ) -> Result<Registration, Refusal> {
+    let (subject, normalizes) = (candidate.subject.clone(), candidate.normalizes);
     let mut schema = Arc::clone(&candidate.stored);
     if let Some(guid) = foreign.as_ref().map(|it| &it.guid).filter(|guid| !guid.is_empty()) {
         let guid = Guid::parse(guid)
@@ -119,13 +101,12 @@ fn registration(
 }
 
 pub(super) async fn delete(
-    registry: &Arc<Registry>,
+    call: Call<'_>,
     request: proto::DeleteVersionsRequest,
-    context: &CallContext,
 ) -> Answer<proto::DeleteVersionsResponse> {
     let proto::DeleteVersionsRequest { subject, version, permanent } = request;
     check_subject(&subject)?;
-    rights::check(registry.shared.rights(context)?, Delete, &subject)?;
+    rights::check(call.rights()?, Delete, &subject)?;
     let deletion = Deletion { subject, which: questions::which(version)?, is_permanent: permanent };
     let change = Change {
         action: if permanent { "delete-schema-permanently" } else { "delete-schema" },
@@ -133,77 +114,64 @@ pub(super) async fn delete(
         decide: &|state| state.decide_delete(&deletion),
         candidate: None,
     };
-    Ok(proto::DeleteVersionsResponse { versions: commit(registry, context, change).await?.0 })
+    Ok(proto::DeleteVersionsResponse { versions: commit(call, change).await?.0 })
 }
 
 pub(super) async fn alter_settings(
-    registry: &Arc<Registry>,
+    call: Call<'_>,
     request: proto::AlterSettingsRequest,
-    context: &CallContext,
 ) -> Answer<proto::AlterSettingsResponse> {
     fn parsed<T: std::str::FromStr>(given: Option<&str>) -> Result<Option<Option<T>>, T::Err> {
         given.map(|text| (!text.is_empty()).then(|| text.parse()).transpose()).transpose()
     }
     let proto::AlterSettingsRequest { subject, level, mode, normalize, force } = request;
-    rights::check(registry.shared.rights(context)?, AlterConfigs, &subject)?;
+    rights::check(call.rights()?, AlterConfigs, &subject)?;
+    let lower_case = normalize.as_ref().map(|it| it.to_ascii_lowercase());
     let wanted = SettingsChange {
         subject,
         level: parsed(level.as_deref())?,
         mode: parsed(mode.as_deref())?,
-        normalize: parsed(normalize.as_ref().map(|it| it.to_ascii_lowercase()).as_deref())
-            .map_err(|_| {
-                Error::new(ErrorCode::InvalidRequest, "normalize must be true or false")
-                    .not_applied()
-            })?,
+        normalize: parsed(lower_case.as_deref())
+            .map_err(|_| Error::invalid_request("normalize must be true or false"))?,
         is_forced: force,
     };
     if wanted.normalize == Some(Some(true)) {
-        check_level(registry, "the setting normalize")?;
+        check_level(call, "the setting normalize")?;
     }
-    let describe = |_: &_| {
-        let given = [("level", &level), ("mode", &mode), ("normalize", &normalize)].into_iter();
-        let given: Vec<_> =
-            given.filter_map(|(name, value)| Some(format!("{name}={}", value.as_ref()?))).collect();
-        format!(
-            "{}: {}",
-            if wanted.subject.is_empty() { "all subjects" } else { &wanted.subject },
-            given.join(", ")
-        )
-    };
-    let decide = |state: &State| state.decide_settings(&wanted);
+    let given = [("level", &level), ("mode", &mode), ("normalize", &normalize)].into_iter();
+    let given = given.filter_map(|(name, value)| Some(format!("{name}={}", value.as_ref()?)));
+    let given = Vec::from_iter(given).join(", ");
+    let whose = if wanted.subject.is_empty() { "all subjects" } else { &wanted.subject };
     let change = Change {
         action: "alter-schema-settings",
-        describe: &describe,
-        decide: &decide,
+        describe: &|_| format!("{whose}: {given}"),
+        decide: &|state| state.decide_settings(&wanted),
         candidate: None,
     };
-    let (previous, _) = commit(registry, context, change).await?;
-    Ok(proto::AlterSettingsResponse {
-        previous: Some(settings_on_the_wire(&wanted.subject, previous)),
-    })
+    let previous = settings_on_the_wire(&wanted.subject, commit(call, change).await?.0);
+    Ok(proto::AlterSettingsResponse { previous: Some(previous) })
 }
 
 pub(super) async fn reserve_ids(
-    registry: &Arc<Registry>,
+    call: Call<'_>,
     request: proto::ReserveIdsRequest,
-    context: &CallContext,
 ) -> Answer<proto::ReserveIdsResponse> {
     // All subjects share the ids.
-    rights::check(registry.shared.rights(context)?, AlterConfigs, "")?;
-    check_level(registry, "reserving ids")?;
+    rights::check(call.rights()?, AlterConfigs, "")?;
+    check_level(call, "reserving ids")?;
     let id_max = (request.max_id != 0).then_some(request.max_id);
     let change = Change {
         action: "reserve-schema-ids",
         describe: &|id_max| format!("up to {id_max}"),
-        decide: &|state| state.decide_reserve(id_max, unix_seconds(registry)),
+        decide: &|state| state.decide_reserve(id_max, unix_seconds(call)),
         candidate: None,
     };
-    Ok(proto::ReserveIdsResponse { max_id: commit(registry, context, change).await?.0 })
+    Ok(proto::ReserveIdsResponse { max_id: commit(call, change).await?.0 })
 }
 
 /// For changes that a gateway of release 0.3.0 would ignore.
-fn check_level(registry: &Arc<Registry>, what: &str) -> Result<(), Refusal> {
-    match registry.shared.feed.with_image(|image| image.feature_level(REGISTRY_VERSION)) {
+fn check_level(call: Call<'_>, what: &str) -> Result<(), Refusal> {
+    match call.registry.shared.feed.with_image(|image| image.feature_level(REGISTRY_VERSION)) {
         2.. => Ok(()),
         _ => Err(Refusal::NotPermitted(format!(
             "{what} needs a higher feature version: run `thalweg cluster features {REGISTRY_VERSION}=2`"
@@ -211,42 +179,36 @@ fn check_level(registry: &Arc<Registry>, what: &str) -> Result<(), Refusal> {
     }
 }
 
-fn unix_seconds(registry: &Arc<Registry>) -> i64 {
-    registry.shared.clock.now().0 / 1000
+fn unix_seconds(call: Call<'_>) -> i64 {
+    call.registry.shared.clock.now().0 / 1000
 }
 
 /// The decision's result, and whether it has appended anything.
-async fn commit<T>(
-    registry: &Arc<Registry>,
-    context: &CallContext,
-    change: Change<'_, T>,
-) -> Answer<(T, bool)> {
-    let until = Instant::now() + patience(context);
+async fn commit<T>(call: Call<'_>, change: Change<'_, T>) -> Answer<(T, bool)> {
+    let (Registry { shared, feed, writing, .. }, caller) = (&**call.registry, &call.context.caller);
+    let until = Instant::now() + call.patience();
     let left = || until.saturating_duration_since(Instant::now());
-    let _turn =
-        timeout_at(until, registry.writing.take(&context.caller)).await.map_err(|_| busy())?;
+    let _turn = timeout_at(until, writing.take(caller)).await.map_err(|_| busy())?;
     // The condition of an append proves that the copy was current. Any other outcome needs a read to the log's end first (E2).
     let mut is_current = false;
     loop {
         let (decided, end) = {
-            let copy = registry.feed.copy();
+            let copy = feed.copy();
             ((change.decide)(&copy.state), copy.end)
         };
-        match checked(registry, context, decided, change.candidate).await? {
+        match checked(call, decided, change.candidate).await? {
             Ok(Decision { entries, result, .. }) if !entries.is_empty() => {
                 let record = |doubt: &str| {
-                    let has_rules =
-                        registry.shared.feed.with_image(|image| image.access().mode() != Mode::Off);
+                    let has_rules = shared.feed.with_image(|it| it.access().mode() != Mode::Off);
                     let detail = format!("{doubt}{}", (change.describe)(&result));
-                    registry.shared.audit.record_change_if_secured(
-                        &context.caller,
+                    shared.audit.record_change_if_secured(
+                        caller,
                         has_rules,
                         change.action,
                         &detail,
                     );
                 };
-                match registry.feed.append(&entries, end, registry.shared.clock.now(), left()).await
-                {
+                match feed.append(&entries, end, shared.clock.now(), left()).await {
                     Ok(()) => {
                         record("");
                         return Ok((result, true));
@@ -266,8 +228,8 @@ async fn commit<T>(
         if left().is_zero() {
             return Err(busy().into());
         }
-        registry.feed.catch_up(left()).await?;
-        if is_current && registry.feed.copy().end == end {
+        feed.catch_up(left()).await?;
+        if is_current && feed.copy().end == end {
             sleep(UNCOMMITTED_PAUSE).await;
         }
         is_current = true;
@@ -276,26 +238,25 @@ async fn commit<T>(
 
 /// The decision, unless one of its checks fails.
 async fn checked<T>(
-    registry: &Arc<Registry>,
-    context: &CallContext,
+    call: Call<'_>,
     decided: Result<Decision<T>, Refusal>,
-    candidate: Option<(&Candidate, &str)>,
+    candidate: Option<&Candidate>,
 ) -> Answer<Result<Decision<T>, Refusal>> {
     let checks = decided.as_ref().map(|decision| decision.checks.clone()).unwrap_or_default();
-    let (Some(level), Some((candidate, subject))) = (checks.first().map(|it| it.level), candidate)
-    else {
+    let Some((level, candidate)) = checks.first().map(|it| it.level).zip(candidate) else {
         return Ok(decided);
     };
-    let faults = registry.incompatibilities(context, candidate, checks).await?;
+    let faults = parsing::incompatibilities(call, candidate, checks).await?;
     let faults: Vec<_> = faults.into_iter().map(|fault| fault.message).collect();
+    let subject = candidate.subject.clone();
     Ok(if faults.is_empty() {
         decided
     } else {
-        Err(Refusal::Incompatible { subject: subject.to_owned(), level, faults })
+        Err(Refusal::Incompatible { subject, level, faults })
     })
 }
 
 fn busy() -> Error {
     let message = "the schema registry has too many changes at once; try again";
-    Error { retriable: true, ..Error::new(ErrorCode::BrokerNotAvailable, message).not_applied() }
+    Error::new(ErrorCode::BrokerNotAvailable, message).not_applied()
 }

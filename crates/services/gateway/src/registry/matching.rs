@@ -10,7 +10,7 @@ use thalweg_registry_core::{Deleted, Id, Mode, Stored, Which};
 use thalweg_schema::limits::REFERENCES_MAX;
 use thalweg_schema::{Format, Likeness, Schema, Search, Source, Strictness};
 
-use super::parsing::{Purpose, Reading, sources};
+use super::parsing::{Purpose, sources};
 use super::{Registry, rights};
 use crate::turns::Abandoned;
 
@@ -22,8 +22,10 @@ const LIKENESSES_MAX: usize = 100_000;
 #[derive(Default)]
 pub(super) struct Likenesses(Mutex<HashMap<Id, Option<Likeness>>>);
 
-/// A schema as it was sent.
+/// A schema as it was sent, for a subject and by a caller with these rights.
 pub(super) struct Sent<'a> {
+    pub(super) subject: &'a str,
+    pub(super) rights: Rights<'a>,
     pub(super) format: Format,
     pub(super) text: &'a str,
     pub(super) sources: &'a [Source<'a>],
@@ -35,15 +37,18 @@ impl Registry {
     pub(super) fn version_like(
         &self,
         sent: &Sent<'_>,
-        Reading { subject, purpose, normalizes }: &Reading,
-        rights: Rights<'_>,
+        purpose: Purpose,
+        normalizes: bool,
         abandoned: &Abandoned,
     ) -> Option<Arc<Stored>> {
-        let deleted =
-            if let Purpose::LookUp(deleted) = purpose { *deleted } else { Deleted::Hidden };
+        let deleted = match purpose {
+            Purpose::Registration => Deleted::Hidden,
+            Purpose::LookUp(deleted) => deleted,
+            Purpose::Import => return None,
+        };
         let (mut versions, mode) = {
-            let state = &self.feed.copy().state;
-            if state.find(subject, sent.stored, *normalizes, deleted).is_some() {
+            let (state, subject) = (&self.state(), sent.subject);
+            if state.find(subject, sent.stored, normalizes, deleted).is_some() {
                 return Some(Arc::clone(sent.stored));
             }
             (state.versions(subject, deleted).rev().collect::<Vec<_>>(), state.mode(subject))
@@ -51,7 +56,7 @@ impl Registry {
         versions.first()?;
         versions.sort_by_key(|(_, it)| it.is_deleted);
         let likeness = Likeness::of(sent.format, sent.text, sent.sources).ok()?;
-        let cannot_add = *purpose != Purpose::Registration || mode != Mode::ReadWrite;
+        let cannot_add = purpose != Purpose::Registration || mode != Mode::ReadWrite;
         let (until, mut last_resort) = (Instant::now() + SEARCH_TIME_MAX, None);
         for (_, version) in versions {
             if abandoned.is_so() || Instant::now() > until {
@@ -59,10 +64,9 @@ impl Registry {
             }
             let Some(known) = self.schema(sent.format, version.id) else { continue };
             let Some(theirs) = self.likeness(sent.format, version.id, &known) else { continue };
-            let finds = |is_last_resort| {
-                likeness.finds(&theirs, Search { normalizes: *normalizes, is_last_resort })
-            };
-            if finds(cannot_add) && self.refers_alike(sent, version.id, &known, rights) {
+            let finds =
+                |is_last_resort| likeness.finds(&theirs, Search { normalizes, is_last_resort });
+            if finds(cannot_add) && self.refers_alike(sent, version.id, &known) {
                 if finds(false) {
                     return Some(known);
                 }
@@ -74,14 +78,14 @@ impl Registry {
 
     /// Whether to accept `sent` although strict parsing fails. An import may have stored such a schema, and it must stay usable. So `sent`
     /// passes if it is a stored schema that the caller may read, or if the subject's latest version fails strict parsing too.
-    pub(super) fn inherits_flaw(&self, sent: &Sent<'_>, subject: &str, rights: Rights<'_>) -> bool {
+    pub(super) fn inherits_flaw(&self, sent: &Sent<'_>) -> bool {
         let (latest, linked) = {
-            let state = &self.feed.copy().state;
+            let state = &self.state();
             let mut ids = state.ids_of_fingerprint(&sent.stored.fingerprint);
-            if ids.any(|id| rights::may_read_id(rights, state, id)) {
+            if ids.any(|id| rights::may_read_id(sent.rights, state, id)) {
                 return true;
             }
-            let latest = state.version(subject, Which::Latest, Deleted::Hidden).ok();
+            let latest = state.version(sent.subject, Which::Latest, Deleted::Hidden).ok();
             let Some(latest) = latest.and_then(|(_, it)| state.schema(it.id)) else { return false };
             (Arc::clone(latest), state.closure(&latest.references, REFERENCES_MAX))
         };
@@ -91,16 +95,10 @@ impl Registry {
     }
 
     /// Whether `known`, which has this id, has the references of `sent`. An Avro schema may have them written out instead.
-    fn refers_alike(
-        &self,
-        sent: &Sent<'_>,
-        id: Id,
-        known: &Arc<Stored>,
-        rights: Rights<'_>,
-    ) -> bool {
+    fn refers_alike(&self, sent: &Sent<'_>, id: Id, known: &Arc<Stored>) -> bool {
         if sent.format == Format::Avro && sent.stored.references.is_empty() {
             // Needs permission, because a match would confirm a guess at the content of the referenced schemas.
-            return rights::check_references(rights, &self.feed.copy().state, id).is_ok();
+            return rights::check_references(sent.rights, &self.state(), id).is_ok();
         }
         // The old registry may have a version for each client's spelling of one file. A client that looks that file up here gets the latest.
         let (mut pending, mut seen) = (vec![[sent.stored, known].map(Arc::clone)], HashSet::new());
@@ -130,14 +128,14 @@ impl Registry {
     }
 
     fn schema(&self, format: Format, id: Id) -> Option<Arc<Stored>> {
-        self.feed.copy().state.schema(id).filter(|it| it.format == format.name()).cloned()
+        self.state().schema(id).filter(|it| it.format == format.name()).cloned()
     }
 
     fn likeness(&self, format: Format, id: Id, known: &Stored) -> Option<Likeness> {
         if let Some(likeness) = self.likenesses.0.lock().get(&id) {
             return likeness.clone();
         }
-        let linked = self.feed.copy().state.closure(&known.references, REFERENCES_MAX);
+        let linked = self.state().closure(&known.references, REFERENCES_MAX);
         let likeness = Likeness::of(format, &known.text, &sources(&linked)).ok();
         let mut all = self.likenesses.0.lock();
         if all.len() >= LIKENESSES_MAX {

@@ -10,14 +10,13 @@ use ring::digest::{Digest, SHA256, digest};
 use thalweg_proto::registry::v1 as proto;
 use thalweg_registry_core::Refusal::{self, InvalidSchema};
 use thalweg_registry_core::{Check, Deleted, Reference, State, Stored, Which};
-use thalweg_rpc::CallContext;
 use thalweg_schema::framing::Guid;
 use thalweg_schema::limits::{Budget, REFERENCES_MAX, SCHEMA_BYTES_MAX};
 use thalweg_schema::{Form, Format, New, Schema, Source, Strictness};
 use thalweg_types::access::Operation::Describe;
 
 use super::matching::Sent;
-use super::{Answer, Registry, rights};
+use super::{Answer, Call, Registry, rights};
 use crate::turns::Abandoned;
 
 /// Limit on the texts of the cached schemas. A parsed schema takes about ten times as much memory as its text.
@@ -31,17 +30,13 @@ const REFERENCE_NAME_BYTES_MAX: usize = 1024;
 pub(super) struct Cache(Mutex<(HashMap<String, Arc<Schema>>, usize)>);
 
 /// A schema that a client has sent.
-#[derive(Clone)]
 pub(super) struct Candidate {
+    pub(super) subject: String,
+    /// The request or the subject's settings ask for it.
+    pub(super) normalizes: bool,
     /// If the subject has an equivalent schema with a different text, this is that stored schema.
     pub(super) stored: Arc<Stored>,
     parsed: Arc<Schema>,
-}
-
-pub(super) struct Reading {
-    pub(super) subject: String,
-    pub(super) purpose: Purpose,
-    pub(super) normalizes: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,11 +49,15 @@ pub(super) enum Purpose {
 
 /// The caller has brought the copy to the log's end.
 pub(super) async fn candidate(
-    registry: &Arc<Registry>,
-    context: &CallContext,
+    call: Call<'_>,
+    subject: &str,
     schema: Option<proto::Schema>,
-    reading: Reading,
+    purpose: Purpose,
+    normalize: bool,
 ) -> Answer<Candidate> {
+    // An imported schema keeps the text that its id had.
+    let normalizes =
+        normalize || purpose != Purpose::Import && call.registry.state().normalizes(subject);
     let proto::Schema { format, text, references } = schema.unwrap_or_default();
     let format = match format.as_str() {
         "" => Format::Avro,
@@ -69,39 +68,37 @@ pub(super) async fn candidate(
     if references.len() > REFERENCES_MAX {
         return Err(InvalidSchema(format!("it has more than {REFERENCES_MAX} references")).into());
     }
-    let rights = registry.shared.rights(context)?;
+    let rights = call.rights()?;
     references.iter().try_for_each(|it| rights::check(rights, Describe, &it.subject))?;
-    let (authorizer, caller) = (registry.shared.authorizer.clone(), Arc::clone(&context.caller));
+    let (subject, caller) = (subject.to_owned(), Arc::clone(&call.context.caller));
     let work = move |registry: &Registry, abandoned: &Abandoned| {
-        let rights = authorizer.rights_of_admitted(&caller);
+        let rights = registry.shared.authorizer.rights_of_admitted(&caller);
         let (references, linked) = {
-            let state = &registry.feed.copy().state;
+            let state = &registry.state();
             let references = resolve(state, format, references)?;
             references.iter().try_for_each(|it| rights::check_references(rights, state, it.id))?;
             let linked = state.closure(&references, REFERENCES_MAX);
             (references, linked)
         };
         let lenient = || parse(format, &text, &linked, Strictness::Lenient);
-        let (parsed, flaw) = match reading.purpose {
+        let (parsed, flaw) = match purpose {
             Purpose::Registration => match parse(format, &text, &linked, Strictness::Strict) {
                 Ok(parsed) => (parsed, None),
                 Err(flaw) => (lenient().map_err(|_| flaw.clone())?, Some(flaw)),
             },
             Purpose::LookUp(_) | Purpose::Import => (lenient()?, None),
         };
-        let stored = Arc::new(stored(&parsed, references, reading.normalizes)?);
-        let sent = Sent { format, text: &text, sources: &sources(&linked), stored: &stored };
-        let known = (reading.purpose != Purpose::Import)
-            .then(|| registry.version_like(&sent, &reading, rights, abandoned))
-            .flatten();
-        match flaw.filter(|_| known.is_none()) {
-            Some(flaw) if !registry.inherits_flaw(&sent, &reading.subject, rights) => {
-                Err(flaw.into())
-            }
-            _ => Ok(Candidate { stored: known.unwrap_or(stored), parsed: Arc::new(parsed) }),
+        let stored = Arc::new(stored(&parsed, references, normalizes)?);
+        let sources = &sources(&linked);
+        let sent =
+            Sent { subject: &subject, rights, format, text: &text, sources, stored: &stored };
+        let known = registry.version_like(&sent, purpose, normalizes, abandoned);
+        if let Some(flaw) = flaw.filter(|_| known.is_none() && !registry.inherits_flaw(&sent)) {
+            return Err(flaw.into());
         }
+        Ok(Candidate { subject, normalizes, stored: known.unwrap_or(stored), parsed })
     };
-    registry.off_thread(context, work).await
+    call.off_thread(work).await
 }
 
 /// Soft-deleted versions are found here. A decision to register refuses them.
@@ -116,9 +113,8 @@ fn resolve(
             InvalidSchema(format!("the reference {name:.200}: {why:.300}"))
         };
         if name.is_empty() || name.len() > REFERENCE_NAME_BYTES_MAX {
-            return Err(invalid(&format!(
-                "its name must have 1 to {REFERENCE_NAME_BYTES_MAX} bytes"
-            )));
+            let why = format!("its name must have 1 to {REFERENCE_NAME_BYTES_MAX} bytes");
+            return Err(invalid(&why));
         }
         let found = Which::of(version).and_then(|which| {
             state.version(&subject, which, Deleted::shown_if(which != Which::Latest))
@@ -141,9 +137,9 @@ fn parse(
     text: &str,
     linked: &[(String, Arc<Stored>)],
     strictness: Strictness,
-) -> Result<Schema, Refusal> {
-    Schema::parse(format, text, &sources(linked), strictness)
-        .map_err(|invalid| InvalidSchema(invalid.0))
+) -> Result<Arc<Schema>, Refusal> {
+    let parsed = Schema::parse(format, text, &sources(linked), strictness);
+    parsed.map(Arc::new).map_err(|invalid| InvalidSchema(invalid.0))
 }
 
 pub(super) fn sources(linked: &[(String, Arc<Stored>)]) -> Vec<Source<'_>> {
@@ -163,9 +159,8 @@ fn stored(
         (schema.text(Form::Stored), hash(format, &schema.text(Form::Identity), &references))
     };
     if text.len() > SCHEMA_BYTES_MAX {
-        return Err(InvalidSchema(format!(
-            "written out, it has more than {SCHEMA_BYTES_MAX} bytes"
-        )));
+        let why = format!("written out, it has more than {SCHEMA_BYTES_MAX} bytes");
+        return Err(InvalidSchema(why));
     }
     Ok(Stored {
         guid: Guid(*own_hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes")).to_string(),
@@ -182,10 +177,8 @@ fn hash(format: Format, form: &str, references: &[Reference]) -> Digest {
     let mut references: Vec<_> =
         references.iter().map(|it| (&it.name, &it.subject, it.version, it.id)).collect();
     references.sort_unstable();
-    digest(
-        &SHA256,
-        &serde_json::to_vec(&(format.name(), form, references)).expect("text and numbers"),
-    )
+    let json = serde_json::to_vec(&(format.name(), form, references)).expect("text and numbers");
+    digest(&SHA256, &json)
 }
 
 impl Registry {
@@ -196,8 +189,8 @@ impl Registry {
         let format = Format::named(&stored.format);
         let format = format
             .ok_or_else(|| InvalidSchema(format!("this release cannot read {}", stored.format)))?;
-        let linked = self.feed.copy().state.closure(&stored.references, REFERENCES_MAX);
-        let schema = Arc::new(parse(format, &stored.text, &linked, Strictness::Lenient)?);
+        let linked = self.state().closure(&stored.references, REFERENCES_MAX);
+        let schema = parse(format, &stored.text, &linked, Strictness::Lenient)?;
         let bytes =
             1000 + stored.text.len() + linked.iter().map(|(_, it)| it.text.len()).sum::<usize>();
         let mut cache = self.cache.0.lock();
@@ -207,26 +200,6 @@ impl Registry {
         cache.0.insert(stored.fingerprint.clone(), Arc::clone(&schema));
         cache.1 += bytes;
         Ok(schema)
-    }
-
-    /// The faults against the first of `checks` that has any. A check that cannot be completed counts as a fault too (E6).
-    pub(super) async fn incompatibilities(
-        self: &Arc<Self>,
-        context: &CallContext,
-        candidate: &Candidate,
-        checks: Vec<Check>,
-    ) -> Answer<Vec<proto::Incompatibility>> {
-        if checks.is_empty() {
-            return Ok(Vec::new());
-        }
-        let new = Arc::clone(&candidate.parsed);
-        let work = move |registry: &Self, abandoned: &Abandoned| {
-            let until = Instant::now() + CHECK_TIME_MAX;
-            let is_late = || abandoned.is_so() || Instant::now() > until;
-            let mut all = checks.iter().map(|check| registry.compare(&new, *check, is_late()));
-            Ok(all.find(|faults| !faults.is_empty()).unwrap_or_default())
-        };
-        self.off_thread(context, work).await
     }
 
     fn compare(
@@ -245,15 +218,11 @@ impl Registry {
             let text = "there are too many versions to compare; delete old ones, or use a compatibility level that is not transitive";
             return vec![fault(String::new(), "TOO_COMPLEX", text.to_owned())];
         }
-        let stored = self.feed.copy().state.schema(id).cloned().unwrap_or_default();
-        let old = match self.parsed(&stored) {
+        let old = match self.parsed(&self.stored(id)) {
             Ok(old) => old,
             Err(why) => {
-                return vec![fault(
-                    String::new(),
-                    "UNREADABLE_VERSION",
-                    format!("{why}; delete that version"),
-                )];
+                let text = format!("{why}; delete that version");
+                return vec![fault(String::new(), "UNREADABLE_VERSION", text)];
             }
         };
         let (mut budget, mut found) = (Budget::default(), Vec::new());
@@ -266,40 +235,49 @@ impl Registry {
         }
         found.into_iter().map(|it| fault(it.path.clone(), it.rule, it.to_string())).collect()
     }
+}
 
-    /// Each as a client sees it.
-    pub(super) async fn shown(
-        self: &Arc<Self>,
-        context: &CallContext,
-        all: Vec<Arc<Stored>>,
-        is_serialized: bool,
-    ) -> Answer<Vec<proto::Schema>> {
-        let is_converted =
-            move |stored: &Stored| is_serialized && stored.format == Format::Protobuf.name();
-        let has_work = all.iter().any(|stored| is_converted(stored));
-        let work = move |registry: &Self, abandoned: &Abandoned| {
-            let one = |stored: &Arc<Stored>| {
-                let descriptor =
-                    is_converted(stored).then(|| registry.parsed(stored)).transpose()?;
-                let text = descriptor
-                    .and_then(|it| it.serialized("default"))
-                    .unwrap_or_else(|| stored.text.clone());
-                let references = stored.references.iter().cloned();
-                let references = references.map(|Reference { name, subject, version, .. }| {
-                    proto::Reference { name, subject, version }
-                });
-                Ok(proto::Schema {
-                    format: stored.format.clone(),
-                    text,
-                    references: references.collect(),
-                })
-            };
-            all.iter().take_while(|_| !abandoned.is_so()).map(one).collect()
-        };
-        if has_work {
-            self.off_thread(context, work).await
-        } else {
-            work(self, &Abandoned::default())
-        }
+/// The faults against the first of `checks` that has any. A check that cannot be completed counts as a fault too (E6).
+pub(super) async fn incompatibilities(
+    call: Call<'_>,
+    candidate: &Candidate,
+    checks: Vec<Check>,
+) -> Answer<Vec<proto::Incompatibility>> {
+    if checks.is_empty() {
+        return Ok(Vec::new());
     }
+    let new = Arc::clone(&candidate.parsed);
+    let work = move |registry: &Registry, abandoned: &Abandoned| {
+        let until = Instant::now() + CHECK_TIME_MAX;
+        let is_late = || abandoned.is_so() || Instant::now() > until;
+        let mut all = checks.iter().map(|check| registry.compare(&new, *check, is_late()));
+        Ok(all.find(|faults| !faults.is_empty()).unwrap_or_default())
+    };
+    call.off_thread(work).await
+}
+
+/// Each as a client sees it.
+pub(super) async fn shown(
+    call: Call<'_>,
+    all: Vec<Arc<Stored>>,
+    is_serialized: bool,
+) -> Answer<Vec<proto::Schema>> {
+    let is_converted =
+        move |stored: &Stored| is_serialized && stored.format == Format::Protobuf.name();
+    let has_work = all.iter().any(|stored| is_converted(stored));
+    let work = move |registry: &Registry, abandoned: &Abandoned| {
+        let reference =
+            |Reference { name, subject, version, .. }| proto::Reference { name, subject, version };
+        let one = |stored: &Arc<Stored>| {
+            let parsed = is_converted(stored).then(|| registry.parsed(stored)).transpose()?;
+            let serialized = parsed.and_then(|it| it.serialized("default"));
+            Ok(proto::Schema {
+                format: stored.format.clone(),
+                text: serialized.unwrap_or_else(|| stored.text.clone()),
+                references: stored.references.iter().cloned().map(reference).collect(),
+            })
+        };
+        all.iter().take_while(|_| !abandoned.is_so()).map(one).collect()
+    };
+    if has_work { call.off_thread(work).await } else { work(call.registry, &Abandoned::default()) }
 }

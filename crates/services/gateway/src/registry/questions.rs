@@ -8,74 +8,64 @@ use thalweg_registry_core::{
     Check, Deleted, Id, Refusal, STATE_BYTES_MAX, Settings, State, Stored, Version, Which,
     check_subject,
 };
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_schema::framing::{Guid, SchemaId};
 use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation::Describe;
 
-use super::parsing::{self, Purpose, Reading};
-use super::{Answer, Registry, rights};
+use super::parsing::{self, Purpose};
+use super::{Answer, Call, rights};
 use crate::rights::keep_visible;
 
 const RESPONSE_BYTES_MAX: usize = 32_000_000;
 
 pub(super) async fn look_up(
-    registry: &Arc<Registry>,
+    call: Call<'_>,
     request: proto::LookUpSchemaRequest,
-    context: &CallContext,
 ) -> Answer<proto::LookUpSchemaResponse> {
     let proto::LookUpSchemaRequest { subject, schema, normalize, include_deleted, serialized } =
         request;
     let deleted = Deleted::shown_if(include_deleted);
-    begin(registry, context, &subject).await?;
-    registry.feed.copy().state.version(&subject, Which::Latest, deleted)?;
-    let normalize = normalize || registry.feed.copy().state.normalizes(&subject);
-    let reading = Reading {
-        subject: subject.clone(),
-        purpose: Purpose::LookUp(deleted),
-        normalizes: normalize,
-    };
-    let candidate = parsing::candidate(registry, context, schema, reading).await?;
-    let found = registry.feed.copy().state.find(&subject, &candidate.stored, normalize, deleted);
+    begin(call, &subject).await?;
+    call.registry.state().version(&subject, Which::Latest, deleted)?;
+    let purpose = Purpose::LookUp(deleted);
+    let sent = parsing::candidate(call, &subject, schema, purpose, normalize).await?;
+    let found = call.registry.state().find(&subject, &sent.stored, sent.normalizes, deleted);
     let found =
         found.ok_or_else(|| Refusal::NoSchema(format!("of this text in subject '{subject}'")))?;
-    Ok(proto::LookUpSchemaResponse {
-        version: Some(described(registry, context, &subject, found, serialized).await?),
-    })
+    let stored = call.registry.stored(found.1.id);
+    let version = Some(described(call, &subject, found, stored, serialized).await?);
+    Ok(proto::LookUpSchemaResponse { version })
 }
 
 pub(super) async fn check(
-    registry: &Arc<Registry>,
+    call: Call<'_>,
     request: proto::CheckSchemaRequest,
-    context: &CallContext,
 ) -> Answer<proto::CheckSchemaResponse> {
     let proto::CheckSchemaRequest { subject, schema, version, normalize } = request;
     let which = which(version)?;
-    begin(registry, context, &subject).await?;
-    let normalizes = normalize || registry.feed.copy().state.normalizes(&subject);
-    let reading = Reading { subject: subject.clone(), purpose: Purpose::Registration, normalizes };
-    let candidate = parsing::candidate(registry, context, schema, reading).await?;
+    begin(call, &subject).await?;
+    let sent = parsing::candidate(call, &subject, schema, Purpose::Registration, normalize).await?;
     let (level, checks) = {
-        let state = &registry.feed.copy().state;
+        let state = &call.registry.state();
         // A registration would succeed without a check.
         let is_known = which.is_none()
-            && state.find(&subject, &candidate.stored, normalizes, Deleted::Hidden).is_some();
+            && state.find(&subject, &sent.stored, sent.normalizes, Deleted::Hidden).is_some();
         (state.level(&subject), if is_known { Vec::new() } else { state.checks(&subject, which)? })
     };
-    let rights = registry.shared.rights(context)?;
+    let rights = call.rights()?;
     for Check { id, .. } in &checks {
-        rights::check_references(rights, &registry.feed.copy().state, *id)?;
+        rights::check_references(rights, &call.registry.state(), *id)?;
     }
-    let incompatibilities = registry.incompatibilities(context, &candidate, checks).await?;
+    let incompatibilities = parsing::incompatibilities(call, &sent, checks).await?;
     Ok(proto::CheckSchemaResponse { level: level.to_string(), incompatibilities })
 }
 
 pub(super) async fn get(
-    registry: &Arc<Registry>,
+    call: Call<'_>,
     request: proto::GetSchemaRequest,
-    context: &CallContext,
 ) -> Answer<proto::GetSchemaResponse> {
-    let rights = registry.shared.rights(context)?;
+    let rights = call.rights()?;
     if !request.subject.is_empty() {
         check_subject(&request.subject)?;
     }
@@ -85,18 +75,18 @@ pub(super) async fn get(
             Guid::parse(guid).ok_or_else(|| Refusal::NoSchema(format!("{guid:.40}")))?,
         ),
     };
-    let find = || readable(&registry.feed.copy().state, rights, asked);
+    let find = || readable(&call.registry.state(), rights, asked);
     let (id, stored) = match find() {
         Ok(found) if !request.with_uses => found,
         _ => {
-            registry.catch_up(context).await?;
+            call.catch_up().await?;
             find()?
         }
     };
     let mut response =
         proto::GetSchemaResponse { id, guid: stored.guid.clone(), ..Default::default() };
-    response.schema = registry.shown(context, vec![stored], request.serialized).await?.pop();
-    let state = &registry.feed.copy().state;
+    response.schema = parsing::shown(call, vec![stored], request.serialized).await?.pop();
+    let state = &call.registry.state();
     let uses = || {
         let uses = state.uses(id).filter(|(subject, _)| rights::allows(rights, Describe, subject));
         uses.filter_map(|(subject, number)| {
@@ -133,18 +123,14 @@ pub(super) fn readable(
 }
 
 pub(super) async fn subjects(
-    registry: &Arc<Registry>,
+    call: Call<'_>,
     request: proto::ListSubjectsRequest,
-    context: &CallContext,
 ) -> Answer<proto::ListSubjectsResponse> {
-    let (rights, deleted) =
-        (registry.shared.rights(context)?, Deleted::shown_if(request.include_deleted));
-    registry.catch_up(context).await?;
-    let state = &registry.feed.copy().state;
-    let names = state
-        .subjects(&request.prefix, deleted)
-        .filter(|name| rights::allows(rights, Describe, name));
-    let subjects = names.filter_map(|name| {
+    let (rights, deleted) = (call.rights()?, Deleted::shown_if(request.include_deleted));
+    call.catch_up().await?;
+    let state = &call.registry.state();
+    let names = state.subjects(&request.prefix, deleted);
+    let subjects = names.filter(|name| rights::allows(rights, Describe, name)).filter_map(|name| {
         let latest = |deleted| state.versions(name, deleted).next_back();
         let (version, Version { id, is_deleted }) =
             latest(Deleted::Hidden).or_else(|| latest(Deleted::Shown))?;
@@ -158,36 +144,30 @@ pub(super) async fn subjects(
             deleted: is_deleted,
         })
     });
-    let (size_bytes, max_bytes) = (state.size_bytes() as u64, STATE_BYTES_MAX as u64);
-    let filtered = Some(rights::hides_subject(rights, state, deleted));
     Ok(proto::ListSubjectsResponse {
+        filtered: Some(rights::hides_subject(rights, state, deleted)),
         subjects: subjects.collect(),
-        size_bytes,
-        max_bytes,
-        filtered,
+        size_bytes: state.size_bytes() as u64,
+        max_bytes: STATE_BYTES_MAX as u64,
     })
 }
 
 pub(super) async fn versions(
-    registry: &Arc<Registry>,
+    call: Call<'_>,
     request: proto::ListVersionsRequest,
-    context: &CallContext,
 ) -> Answer<proto::ListVersionsResponse> {
-    let (rights, which) = (registry.shared.rights(context)?, which(request.version)?);
+    let (rights, which) = (call.rights()?, which(request.version)?);
     match request.subject.as_str() {
-        "" => registry.catch_up(context).await?,
-        subject => begin(registry, context, subject).await?,
+        "" => call.catch_up().await?,
+        subject => begin(call, subject).await?,
     }
-    let (mut versions, stored) = listed(&registry.feed.copy().state, rights, &request, which)?;
+    let (mut versions, stored) = listed(&call.registry.state(), rights, &request, which)?;
     let deleted = Deleted::shown_if(request.include_deleted);
     let filtered = request.subject.is_empty()
-        && rights::hides_subject(rights, &registry.feed.copy().state, deleted);
+        && rights::hides_subject(rights, &call.registry.state(), deleted);
     if request.with_schemas {
-        let schemas = registry.shown(context, stored, request.serialized).await?;
-        versions
-            .iter_mut()
-            .zip(schemas)
-            .for_each(|(version, schema)| version.schema = Some(schema));
+        let schemas = parsing::shown(call, stored, request.serialized).await?;
+        versions.iter_mut().zip(schemas).for_each(|(it, schema)| it.schema = Some(schema));
     }
     Ok(proto::ListVersionsResponse { versions, filtered: Some(filtered) })
 }
@@ -199,14 +179,12 @@ fn listed(
     which: Option<Which>,
 ) -> Answer<(Vec<proto::SubjectVersion>, Vec<Arc<Stored>>)> {
     let deleted = Deleted::shown_if(request.include_deleted);
-    let subjects: Vec<&str> = match request.subject.as_str() {
-        "" => state
-            .subjects(&request.prefix, deleted)
-            .filter(|it| rights::allows(rights, Describe, it))
-            .collect(),
-        subject => state
-            .version(subject, which.unwrap_or(Which::Latest), deleted)
-            .map(|_| vec![subject])?,
+    let subjects: Vec<&str> = if request.subject.is_empty() {
+        let names = state.subjects(&request.prefix, deleted);
+        names.filter(|it| rights::allows(rights, Describe, it)).collect()
+    } else {
+        state.version(&request.subject, which.unwrap_or(Which::Latest), deleted)?;
+        vec![&request.subject]
     };
     let all = subjects.into_iter().flat_map(|subject| {
         let one = which.and_then(|which| state.version(subject, which, deleted).ok());
@@ -236,44 +214,32 @@ fn listed(
 }
 
 pub(super) async fn settings(
-    registry: &Arc<Registry>,
+    call: Call<'_>,
     request: proto::DescribeSettingsRequest,
-    context: &CallContext,
 ) -> Answer<proto::DescribeSettingsResponse> {
-    let (rights, subject) = (registry.shared.rights(context)?, request.subject.as_str());
+    let (rights, subject) = (call.rights()?, request.subject.as_str());
     rights::check(rights, Describe, subject)?;
-    registry.catch_up(context).await?;
-    let state = &registry.feed.copy().state;
-    let effective = Settings {
-        level: Some(state.level(subject)),
-        mode: Some(state.mode(subject)),
-        normalize: state
-            .own_settings(subject)
-            .normalize
-            .or_else(|| state.own_settings("").normalize),
-    };
+    call.catch_up().await?;
+    let state = &call.registry.state();
+    let own = state.own_settings(subject);
+    let normalize = own.normalize.or_else(|| state.own_settings("").normalize);
+    let effective =
+        Settings { level: Some(state.level(subject)), mode: Some(state.mode(subject)), normalize };
     let mut all = Vec::from_iter(state.all_settings().take_while(|_| request.with_all));
     let filtered = keep_visible(&mut all, |(subject, _)| rights::allows(rights, Describe, subject));
     Ok(proto::DescribeSettingsResponse {
-        own: Some(settings_on_the_wire(subject, state.own_settings(subject))),
+        own: Some(settings_on_the_wire(subject, own)),
         effective: Some(settings_on_the_wire(subject, effective)),
         filtered: Some(filtered),
-        all: all
-            .into_iter()
-            .map(|(subject, settings)| settings_on_the_wire(subject, settings))
-            .collect(),
+        all: all.into_iter().map(|(subject, it)| settings_on_the_wire(subject, it)).collect(),
     })
 }
 
 /// The steps that precede every query about one subject.
-pub(super) async fn begin(
-    registry: &Arc<Registry>,
-    context: &CallContext,
-    subject: &str,
-) -> Answer<()> {
+pub(super) async fn begin(call: Call<'_>, subject: &str) -> Answer<()> {
     check_subject(subject)?;
-    rights::check(registry.shared.rights(context)?, Describe, subject)?;
-    Ok(registry.catch_up(context).await?)
+    rights::check(call.rights()?, Describe, subject)?;
+    Ok(call.catch_up().await?)
 }
 
 /// Version 0 means that the request names no version.
@@ -283,29 +249,15 @@ pub(super) fn which(version: i32) -> Result<Option<Which>, Refusal> {
 
 /// The version with its schema.
 pub(super) async fn described(
-    registry: &Arc<Registry>,
-    context: &CallContext,
-    subject: &str,
-    found: (i32, Version),
-    is_serialized: bool,
-) -> Answer<proto::SubjectVersion> {
-    let stored = registry.feed.copy().state.schema(found.1.id).cloned().unwrap_or_default();
-    described_with(registry, context, subject, found, stored, is_serialized).await
-}
-
-pub(super) async fn described_with(
-    registry: &Arc<Registry>,
-    context: &CallContext,
+    call: Call<'_>,
     subject: &str,
     found: (i32, Version),
     stored: Arc<Stored>,
     is_serialized: bool,
 ) -> Answer<proto::SubjectVersion> {
     let version = on_the_wire(subject, found, &stored.guid);
-    Ok(proto::SubjectVersion {
-        schema: registry.shown(context, vec![stored], is_serialized).await?.pop(),
-        ..version
-    })
+    let schema = parsing::shown(call, vec![stored], is_serialized).await?.pop();
+    Ok(proto::SubjectVersion { schema, ..version })
 }
 
 fn on_the_wire(

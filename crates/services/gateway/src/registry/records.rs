@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use thalweg_access::Authorizer;
 use thalweg_filter::{Decoded, Decoders, Schemas};
 use thalweg_proto::consumer::v1 as consumer;
 use thalweg_proto::registry::v1 as proto;
@@ -15,7 +14,7 @@ use thalweg_schema::framing::{Framed, Part, SchemaId, frame};
 use thalweg_schema::{Format, Mismatch, Schema};
 use thalweg_types::Caller;
 
-use super::{Answer, Registry, questions, rights};
+use super::{Answer, Call, Registry, questions, rights};
 use crate::convert;
 use crate::turns::Abandoned;
 
@@ -31,7 +30,6 @@ const RECENT_MAX: usize = 16;
 /// The schemas of one call.
 struct Readable {
     registry: Arc<Registry>,
-    authorizer: Authorizer,
     caller: Arc<Caller>,
     /// A cache that saves the permission check for most records.
     recent: Mutex<HashMap<SchemaId, Found>>,
@@ -57,31 +55,24 @@ pub(crate) fn on_the_wire(decoded: Result<Decoded, String>) -> consumer::Decoded
 }
 
 pub(super) async fn decode(
-    registry: &Arc<Registry>,
+    call: Call<'_>,
     request: proto::DecodeRecordsRequest,
-    context: &CallContext,
 ) -> Answer<proto::DecodeRecordsResponse> {
     convert::at_most("the number of records", request.records.len(), RECORDS_MAX)?;
-    registry.prepare_to_decode().await;
-    let schemas = Readable::new(registry, context);
+    call.registry.prepare_to_decode().await;
+    let schemas = Readable::new(call.registry, call.context);
     let work = move |_: &Registry, abandoned: &Abandoned| {
         let (mut bytes, until) = (0, Instant::now() + WORK_TIME_MAX);
         let mut decode = |part, data: Option<&[u8]>, record: &consumer::Record| {
             let headers = record.headers.iter().map(|it| (it.key.as_bytes(), it.value.as_deref()));
             let framed = Framed::of(part, data?, headers)?;
-            let decoded =
-                (bytes < OUTPUT_BYTES_MAX && Instant::now() < until && !abandoned.is_so())
-                    .then(|| schemas.decode(&request.topic, part, &framed));
-            let decoded = match decoded {
-                Some(None) => return None,
-                decoded => decoded.flatten(),
-            };
-            bytes += decoded
-                .iter()
-                .map(|it| it.as_ref().map_or_else(String::len, |it| it.json.len()))
-                .sum::<usize>();
-            let fitting = decoded.filter(|_| bytes < OUTPUT_BYTES_MAX);
-            Some(on_the_wire(fitting.unwrap_or_else(|| Err(SPENT.to_owned()))))
+            let spent = || Some(on_the_wire(Err(SPENT.to_owned())));
+            if bytes >= OUTPUT_BYTES_MAX || Instant::now() >= until || abandoned.is_so() {
+                return spent();
+            }
+            let decoded = on_the_wire(schemas.decode(&request.topic, part, &framed)?);
+            bytes += decoded.json.len() + decoded.problem.len();
+            if bytes < OUTPUT_BYTES_MAX { Some(decoded) } else { spent() }
         };
         let records = request.records.iter().map(|record| proto::DecodedRecord {
             key: decode(Part::Key, record.key.as_deref(), record),
@@ -89,28 +80,22 @@ pub(super) async fn decode(
         });
         Ok(proto::DecodeRecordsResponse { records: records.collect() })
     };
-    registry.off_thread(context, work).await
+    call.off_thread(work).await
 }
 
 pub(super) async fn encode(
-    registry: &Arc<Registry>,
+    call: Call<'_>,
     request: proto::EncodeJsonRequest,
-    context: &CallContext,
 ) -> Answer<proto::EncodeJsonResponse> {
     let proto::EncodeJsonRequest { subject, version, message, json } = request;
     convert::at_most("the number of json", json.len(), RECORDS_MAX)?;
     let which = questions::which(version)?.unwrap_or(Which::Latest);
-    questions::begin(registry, context, &subject).await?;
-    let (version, found) = registry.feed.copy().state.version(&subject, which, Deleted::Hidden)?;
-    rights::check_references(
-        registry.shared.rights(context)?,
-        &registry.feed.copy().state,
-        found.id,
-    )?;
+    questions::begin(call, &subject).await?;
+    let (version, found) = call.registry.state().version(&subject, which, Deleted::Hidden)?;
+    rights::check_references(call.rights()?, &call.registry.state(), found.id)?;
     let work = move |registry: &Registry, abandoned: &Abandoned| {
-        let stored = registry.feed.copy().state.schema(found.id).cloned().unwrap_or_default();
-        let (schema, message) =
-            (registry.parsed(&stored)?, Some(message.as_str()).filter(|it| !it.is_empty()));
+        let schema = registry.parsed(&registry.stored(found.id))?;
+        let message = Some(message.as_str()).filter(|it| !it.is_empty());
         let (mut bytes, until) = (0, Instant::now() + WORK_TIME_MAX);
         let mut response = proto::EncodeJsonResponse { version, ..Default::default() };
         for text in json.iter().take_while(|_| !abandoned.is_so()) {
@@ -131,7 +116,7 @@ pub(super) async fn encode(
         }
         Ok(response)
     };
-    registry.off_thread(context, work).await
+    call.off_thread(work).await
 }
 
 /// Also accepts a string without its quotes, because that is how people type keys.
@@ -147,21 +132,17 @@ fn encode_text(schema: &Schema, text: &str, message: Option<&str>) -> Result<Vec
 
 impl Readable {
     fn new(registry: &Arc<Registry>, context: &CallContext) -> Self {
-        Self {
-            registry: Arc::clone(registry),
-            authorizer: registry.shared.authorizer.clone(),
-            caller: Arc::clone(&context.caller),
-            recent: Mutex::default(),
-        }
+        let (registry, caller) = (Arc::clone(registry), Arc::clone(&context.caller));
+        Self { registry, caller, recent: Mutex::default() }
     }
 
     fn find(&self, asked: SchemaId) -> Found {
-        let rights = self.authorizer.rights_of_admitted(&self.caller);
-        let found = questions::readable(&self.registry.feed.copy().state, rights, asked);
+        let rights = self.registry.shared.authorizer.rights_of_admitted(&self.caller);
+        let found = questions::readable(&self.registry.state(), rights, asked);
         let (id, stored) = found.map_err(|_| {
             format!("schema {asked} is not in the registry, or you may not read it")
         })?;
-        rights::check_references(rights, &self.registry.feed.copy().state, id)
+        rights::check_references(rights, &self.registry.state(), id)
             .map_err(|_| format!("schema {id} refers to a subject that you may not read"))?;
         let schema = self.registry.parsed(&stored).map_err(|why| format!("schema {id}: {why}"))?;
         let format = match schema.format() {
@@ -198,10 +179,8 @@ impl Schemas for Readable {
         let (SchemaId::Number(id), true) = (framed.id, framed.may_be_long) else {
             return Some(self.read(framed));
         };
-        let is_likely = {
-            let state = &self.registry.feed.copy().state;
-            state.uses(id).any(|(subject, _)| may_describe(subject, topic, part))
-        };
+        let is_likely =
+            self.registry.state().uses(id).any(|(subject, _)| may_describe(subject, topic, part));
         is_likely.then(|| self.read(framed)).filter(Result::is_ok)
     }
 }
