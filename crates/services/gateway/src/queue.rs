@@ -15,7 +15,7 @@ use thalweg_kafka_cluster::SHARE_GROUPS_OFF;
 use thalweg_proto::queue::v1 as proto;
 use thalweg_proto::stubs::Encoded;
 use thalweg_rpc::{CallContext, Error, context_of};
-use thalweg_share_core::{Leaders as _, ShareCall, ShareError};
+use thalweg_share_core::{Acknowledgements, Leaders as _, ShareCall, ShareError};
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{ErrorCode, GroupId};
 use tokio::time::Instant;
@@ -82,27 +82,23 @@ async fn take(
         0 => BYTES_DEFAULT,
         bytes => bytes as usize,
     };
-    let wait = Duration::from_millis(
-        convert::at_most("max_wait_ms", request.max_wait_ms, WAIT_MS_MAX)?.into(),
-    );
+    let wait_ms = convert::at_most("max_wait_ms", request.max_wait_ms, WAIT_MS_MAX)?;
+    let wait = Duration::from_millis(wait_ms.into());
     let until =
         Instant::now() + wait.min(context.deadline.remaining().saturating_sub(DEADLINE_MARGIN));
     let mut worker = Worker::new(shared, context, room, &request.group_id, &request.topics)?;
     loop {
-        let (taken, _) = worker.exchange(PendingAcks::default(), records_max, bytes_max).await?;
-        if taken.deliveries.is_empty() && worker.lacks_memory() {
+        let (proto::ReceiveResponse { deliveries, lock_ms, .. }, _) =
+            worker.exchange(PendingAcks::default(), records_max, bytes_max).await?;
+        if deliveries.is_empty() && worker.lacks_memory() {
             worker.wait_for_memory().await;
             continue;
         }
         let left = until.saturating_duration_since(Instant::now());
-        if !taken.deliveries.is_empty() || left.is_zero() {
+        if !deliveries.is_empty() || left.is_zero() {
             return match worker.transient_error() {
-                Some(transient_error) if taken.deliveries.is_empty() => {
-                    Err(error_of(transient_error.clone()).not_applied())
-                }
-                _ => {
-                    Ok(proto::TakeResponse { deliveries: taken.deliveries, lock_ms: taken.lock_ms })
-                }
+                Some(error) if deliveries.is_empty() => Err(error_of(error.clone()).not_applied()),
+                _ => Ok(proto::TakeResponse { deliveries, lock_ms }),
             };
         }
         tokio::select! {
@@ -120,10 +116,18 @@ async fn settle(
     convert::some_but_at_most("settlements", request.settlements.len(), RECORDS_MAX as usize)?;
     let group = allowed_group(shared, context, &request.group_id)?;
     let mut pending_acks = PendingAcks::new(shared, shared.rights(context)?, request.settlements);
-    let call = ShareCall { group, acknowledgements: pending_acks.take_valid(), acquire: None };
-    Ok(proto::SettleResponse {
-        results: pending_acks.results(shared.broker.routed().share(call).await.ack_results),
-    })
+    let ack_results = acknowledge(shared, &group, pending_acks.take_valid()).await;
+    Ok(proto::SettleResponse { results: pending_acks.results(ack_results) })
+}
+
+/// Sends acknowledgements to their leaders, and acquires nothing.
+async fn acknowledge(
+    shared: &Shared,
+    group: &GroupId,
+    acknowledgements: Vec<Acknowledgements>,
+) -> Vec<Result<(), ShareError>> {
+    let call = ShareCall { group: group.clone(), acknowledgements, acquire: None };
+    shared.broker.routed().share(call).await.ack_results
 }
 
 fn allowed_group(shared: &Shared, context: &CallContext, id: &str) -> Result<GroupId, Error> {

@@ -8,13 +8,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thalweg_proto::queue::v1 as proto;
 use thalweg_rpc::Error;
-use thalweg_share_core::{Ack, AckType, Acknowledgements, Leaders as _, ShareCall, ShareMemberId};
+use thalweg_share_core::{AckType, ShareMemberId};
 use thalweg_types::{ErrorCode, GroupId, TopicIdPartition};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::RECORDS_MAX;
 use super::token::Token;
+use super::{RECORDS_MAX, acknowledge};
 use crate::convert;
 use crate::groups::share::config;
 use crate::pace::Pace;
@@ -60,19 +60,14 @@ pub(super) async fn renew_locks(shared: &Shared, group: &GroupId, in_flight: &Mu
         let config = config(shared, group.as_str());
         let lock = Duration::from_millis(config.lock_ms);
         let due = if config.may_renew { in_flight.lock().renew(lock) } else { Vec::new() };
-        let renewal = |&Token { at, offset, member_id }: &Token| {
-            let acks = vec![Ack { first: offset, last: offset, kind: AckType::Renew }];
-            Acknowledgements { at, member_id, acks, session_end: None }
-        };
-        let acknowledgements = due.iter().map(renewal).collect();
-        let call = ShareCall { group: group.clone(), acknowledgements, acquire: None };
+        let renewals = due.iter().map(|token| token.acknowledgement(AckType::Renew)).collect();
         // One silent leader must not hold up the next renewals at the others.
         if !due.is_empty()
-            && let Ok(answer) =
-                timeout(lock / RENEWALS_PER_LOCK, shared.broker.routed().share(call)).await
+            && let Ok(results) =
+                timeout(lock / RENEWALS_PER_LOCK, acknowledge(shared, group, renewals)).await
         {
             let mut in_flight = in_flight.lock();
-            for (token, result) in due.iter().zip(answer.ack_results) {
+            for (token, result) in due.iter().zip(results) {
                 if result.is_err_and(|it| it.code == ErrorCode::InvalidRecordState) {
                     in_flight.by_token.remove(&token.to_string());
                 }

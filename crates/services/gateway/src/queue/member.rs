@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use thalweg_kafka::messages::{Response, ShareGroupHeartbeatRequest};
 use thalweg_routes::ClientRef;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::{CoordinatorKey, ErrorCode};
 
 use super::worker::Worker;
@@ -29,12 +29,10 @@ pub(super) struct Member<'a> {
 }
 
 impl<'a> Member<'a> {
-    pub(super) fn new(shared: &'a Shared, context: &CallContext, worker: &Worker<'_>) -> Self {
-        let host = context
-            .caller
-            .peer
-            .map(|peer| format!("/{}", peer.ip().to_canonical()))
-            .unwrap_or_default();
+    pub(super) fn new(worker: &Worker<'a>) -> Self {
+        let &Worker { shared, context, .. } = worker;
+        let host = context.caller.peer.map(|peer| format!("/{}", peer.ip().to_canonical()));
+        let host = host.unwrap_or_default();
         let heartbeat = ShareGroupHeartbeatRequest {
             group_id: worker.group.shared().into(),
             member_id: format!("grpc-{:016x}", worker.member_id.0).into(),
@@ -54,17 +52,11 @@ impl<'a> Member<'a> {
     pub(super) async fn stay(&mut self) -> Error {
         loop {
             tokio::time::sleep(self.shared.ticks.stretch(self.interval)).await;
-            match self.beat(ANSWER_WAIT_MAX).await {
-                Err(error)
-                    if matches!(
-                        error.code,
-                        ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch
-                    ) =>
-                {
-                    self.heartbeat.member_epoch = JOIN_EPOCH
-                }
-                Err(error) if !error.retriable => return error,
-                _ => {}
+            let Err(error) = self.beat(ANSWER_WAIT_MAX).await else { continue };
+            if matches!(error.code, ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch) {
+                self.heartbeat.member_epoch = JOIN_EPOCH;
+            } else if !error.retriable {
+                return error;
             }
         }
     }
@@ -77,22 +69,12 @@ impl<'a> Member<'a> {
 
     async fn beat(&mut self, wait_max: Duration) -> Result<(), Error> {
         let key = CoordinatorKey::Group(&self.heartbeat.group_id);
-        let call = Call {
-            key,
-            client: self.client.clone(),
-            request: self.heartbeat.clone().into(),
-            version: VERSION,
-        };
-        let Response::ShareGroupHeartbeat(answer) =
-            ask_as(self.shared, call, wait_max).await?.response
-        else {
-            return Err(unexpected());
-        };
-        if let Some(error) = error_of(
-            answer.error_code,
-            answer.error_message.as_deref(),
-            &format!("cannot work in {}", shown(key)),
-        ) {
+        let (client, request) = (self.client.clone(), self.heartbeat.clone().into());
+        let call = Call { key, client, request, version: VERSION };
+        let response = ask_as(self.shared, call, wait_max).await?.response;
+        let Response::ShareGroupHeartbeat(answer) = response else { return Err(unexpected()) };
+        let what = format!("cannot work in {}", shown(key));
+        if let Some(error) = error_of(answer.error_code, answer.error_message.as_deref(), &what) {
             return Err(error);
         }
         self.heartbeat.member_epoch = answer.member_epoch;

@@ -3,7 +3,7 @@
 use thalweg_access::Rights;
 use thalweg_proto::queue::v1 as proto;
 use thalweg_rpc::Error;
-use thalweg_share_core::{Ack, AckType, Acknowledgements, DELAY_MS_MAX, ShareError};
+use thalweg_share_core::{AckType, Acknowledgements, DELAY_MS_MAX, ShareError};
 use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation::Read;
 
@@ -15,7 +15,7 @@ use crate::shared::Shared;
 #[derive(Default)]
 pub(super) struct PendingAcks {
     /// The tokens in request order. An invalid acknowledgement has its error here, and is not sent to a leader.
-    asked: Vec<(String, Option<Error>)>,
+    asked: Vec<(Option<Error>, String)>,
     valid: Vec<Acknowledgements>,
 }
 
@@ -25,36 +25,18 @@ impl PendingAcks {
         rights: Rights<'_>,
         acknowledgements: Vec<proto::Settlement>,
     ) -> Self {
-        let (image, mut pending_acks) = (shared.feed.image(), Self::default());
-        for acknowledgement in acknowledgements {
-            let checked =
-                acknowledgement.token.parse().and_then(|Token { at, offset, member_id }| {
-                    let gone = || {
-                        Error::new(
-                            ErrorCode::UnknownTopicId,
-                            "the topic of this delivery does not exist",
-                        )
-                        .not_applied()
-                    };
-                    rights.check(Read.on_topic(
-                        image.topic_by_id(at.topic_id).ok_or_else(gone)?.name.as_str(),
-                    ))?;
-                    let acks = vec![Ack {
-                        first: offset,
-                        last: offset,
-                        kind: ack_type_of(&acknowledgement)?,
-                    }];
-                    pending_acks.valid.push(Acknowledgements {
-                        at,
-                        member_id,
-                        acks,
-                        session_end: None,
-                    });
-                    Ok(())
-                });
-            pending_acks.asked.push((acknowledgement.token, checked.err()));
-        }
-        pending_acks
+        let (image, mut valid) = (shared.feed.image(), Vec::new());
+        let mut check = |acknowledgement: &proto::Settlement| {
+            let token: Token = acknowledgement.token.parse()?;
+            let topic = image.topic_by_id(token.at.topic_id).ok_or_else(|| {
+                Error::new(ErrorCode::UnknownTopicId, "the topic of this delivery does not exist")
+            })?;
+            rights.check(Read.on_topic(topic.name.as_str()))?;
+            valid.push(token.acknowledgement(ack_type_of(acknowledgement)?));
+            Ok(())
+        };
+        let asked = acknowledgements.into_iter().map(|it| (check(&it).err(), it.token)).collect();
+        Self { asked, valid }
     }
 
     pub(super) fn take_valid(&mut self) -> Vec<Acknowledgements> {
@@ -64,7 +46,7 @@ impl PendingAcks {
     /// `ack_results` has the leaders' answers to the valid acknowledgements.
     pub(super) fn results(self, ack_results: Vec<Result<(), ShareError>>) -> Vec<proto::Settled> {
         let mut ack_results = ack_results.into_iter();
-        let result = |(token, refused): (String, Option<Error>)| {
+        let result = |(refused, token): (Option<Error>, String)| {
             let error = refused.or_else(|| ack_results.next()?.err().map(with_outcome));
             proto::Settled { token, error: error.map(|error| error.to_detail()) }
         };

@@ -88,7 +88,7 @@ async fn receive(
     let in_flight = Mutex::new(InFlight::new(&start)?);
     let mut worker = Worker::new(shared, context, room, &start.group_id, &start.topics)?;
     let draining = shared.drain.enter().ok_or_else(stopping_error)?;
-    let mut member = Member::new(shared, context, &worker);
+    let mut member = Member::new(&worker);
     tokio::select! {
         biased;
         joined = member.join() => joined?,
@@ -108,7 +108,7 @@ async fn receive(
         () = draining.overdue() => (SessionEnd::Broken, Err(stopping_error())),
         error = member.stay() => (SessionEnd::Broken, Err(error)),
         () = renew_locks(shared, &group, &in_flight) => (SessionEnd::Broken, Ok(())),
-        result = work((shared, context, room), &mut worker, inbox, &in_flight, responses, &draining) => (if result.is_ok() { SessionEnd::Closed } else { SessionEnd::Broken }, result),
+        result = work(&mut worker, inbox, &in_flight, responses, &draining) => (if result.is_ok() { SessionEnd::Closed } else { SessionEnd::Broken }, result),
     };
     worker.stop_waiting_for_memory();
     // A worker that outlasts its gateway keeps its records, and can acknowledge them through another one.
@@ -121,13 +121,13 @@ async fn receive(
 
 /// Returns when the client has all its results, after it has closed its side or the stream is drained.
 async fn work(
-    (shared, context, room): (&Shared, &CallContext, &Room),
     worker: &mut Worker<'_>,
     mut inbox: Inbox,
     in_flight: &Mutex<InFlight>,
     responses: &Responses,
     draining: &Draining,
 ) -> Result<(), Error> {
+    let Worker { shared, context, room, .. } = *worker;
     let mut is_first = true;
     loop {
         if responses.capacity() == 0 {
@@ -201,11 +201,8 @@ impl Inbox {
         match request.map_err(unreadable)?.map(|request| request.message) {
             None => self.is_closed = true,
             Some(Some(Message::Settle(mut settle))) => {
-                convert::at_most(
-                    "the number of settlements",
-                    settle.settlements.len(),
-                    RECORDS_MAX as usize,
-                )?;
+                let count = settle.settlements.len();
+                convert::at_most("the number of settlements", count, RECORDS_MAX as usize)?;
                 self.acknowledgements.append(&mut settle.settlements);
             }
             Some(Some(Message::Drain(_))) => self.is_draining = true,

@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Buf as _;
 use thalweg_rpc::Error;
-use thalweg_share_core::ShareMemberId;
+use thalweg_share_core::{Ack, AckType, Acknowledgements, ShareMemberId};
 use thalweg_types::{Offset, PartitionIndex, TopicId, TopicIdPartition, Uuid};
 
 use crate::convert;
@@ -22,6 +22,13 @@ pub(super) struct Token {
     pub(super) at: TopicIdPartition,
     pub(super) offset: Offset,
     pub(super) member_id: ShareMemberId,
+}
+
+impl Token {
+    pub(super) fn acknowledgement(self, kind: AckType) -> Acknowledgements {
+        let acks = vec![Ack { first: self.offset, last: self.offset, kind }];
+        Acknowledgements { at: self.at, member_id: self.member_id, acks, session_end: None }
+    }
 }
 
 impl fmt::Display for Token {
@@ -42,12 +49,8 @@ impl FromStr for Token {
 
     fn from_str(text: &str) -> Result<Self, Error> {
         let bytes = URL_SAFE_NO_PAD.decode(text.trim()).ok().filter(|bytes| bytes.len() == BYTES);
-        let bytes = bytes.ok_or_else(|| {
-            Error::invalid_request(format!(
-                "{:?} is not the token of a delivery",
-                convert::shown(text)
-            ))
-        })?;
+        let message = || format!("{:?} is not the token of a delivery", convert::shown(text));
+        let bytes = bytes.ok_or_else(|| Error::invalid_request(message()))?;
         let mut rest = &bytes[..];
         let topic_id = TopicId(Uuid::from_bytes(rest.get_u128().to_be_bytes()));
         let at = TopicIdPartition { topic_id, partition: PartitionIndex(rest.get_i32()) };

@@ -12,8 +12,8 @@ use thalweg_rpc::unsent::{Lease, Outlet, Share};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_share::ShareFetcher;
 use thalweg_share_core::{
-    Ack, AckType, Acknowledgements, AcquiredRange, Acquisition, FetchBudget, Leaders as _,
-    SessionEnd, ShareCall, ShareError, ShareMemberId,
+    Ack, AckType, Acknowledgements, AcquiredRange, Acquisition, FetchBudget, SessionEnd,
+    ShareError, ShareMemberId,
 };
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{GroupId, Offset, TopicIdPartition, TopicName};
@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::pending_acks::PendingAcks;
 use super::token::Token;
-use super::{allowed_group, error_of};
+use super::{acknowledge, allowed_group, error_of};
 use crate::budgets::ACQUISITION_BYTES_MAX;
 use crate::convert;
 use crate::decode::{Decoded, Form, Hidden, decode};
@@ -36,8 +36,9 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 const TURN_TIME_MAX: Duration = Duration::from_millis(500);
 
 pub(super) struct Worker<'a> {
-    shared: &'a Shared,
-    context: &'a CallContext,
+    pub(super) shared: &'a Shared,
+    pub(super) context: &'a CallContext,
+    pub(super) room: &'a Room,
     pub(super) group: GroupId,
     pub(super) topics: Vec<TopicName>,
     /// The member id of the last exchange. Each exchange uses the next number: see `token.rs`.
@@ -45,7 +46,6 @@ pub(super) struct Worker<'a> {
     fetcher: ShareFetcher,
     impatient: Impatient<'a>,
     line: Line<'a>,
-    outlet: &'a Outlet,
     /// The memory for its partitions.
     held: Option<Share>,
     /// The size of a record that was withdrawn because there was no memory for it, and then that memory.
@@ -83,13 +83,13 @@ impl<'a> Worker<'a> {
         let mut worker = Self {
             shared,
             context,
+            room,
             fetcher: ShareFetcher::new(group.clone(), member_id.0),
             impatient: Impatient::new(shared.broker.routed()),
             line: shared.idle_workers.line(&group, &topics),
             group,
             topics,
             member_id,
-            outlet: &room.outlet,
             held: None,
             lacking_bytes: None,
             granted: None,
@@ -113,11 +113,10 @@ impl<'a> Worker<'a> {
             self.shared.budgets.acquisitions.acquire_many(expected_bytes as u32).await.ok();
         self.follow_topics()?;
         let wanted_bytes = if records_max > 0 { bytes_max } else { 0 };
-        let lease = self.granted.take().or_else(|| self.outlet.try_lease(0, wanted_bytes));
-        let lease = lease.unwrap_or_else(|| self.outlet.lease(0));
+        let lease = self.granted.take().or_else(|| self.room.outlet.try_lease(0, wanted_bytes));
+        let lease = lease.unwrap_or_else(|| self.room.outlet.lease(0));
         let bytes_max = bytes_max.min(lease.bytes()).max(1);
         self.member_id.0 = self.member_id.0.wrapping_add(1);
-        let leaders = self.shared.broker.routed();
         let budget =
             FetchBudget { records_max, bytes_max, is_exact: true, ..FetchBudget::default() };
         let answer = {
@@ -159,25 +158,15 @@ impl<'a> Worker<'a> {
             self.lacking_bytes = out.lacking_bytes.or(self.lacking_bytes);
         }
         if !out.left_out.is_empty() {
-            leaders
-                .share(ShareCall {
-                    group: self.group.clone(),
-                    acknowledgements: out.left_out,
-                    acquire: None,
-                })
-                .await;
+            acknowledge(self.shared, &self.group, out.left_out).await;
         }
         let results = pending_acks.results(answer.ack_results);
         let lock = locks_end.saturating_duration_since(Instant::now());
+        let lock_ms = u32::try_from(lock.as_millis()).unwrap_or(u32::MAX);
+        let Deliveries { deliveries, lease, .. } = out;
         match failure {
-            Some(error) if out.deliveries.is_empty() && results.is_empty() => Err(error),
-            _ => {
-                let lock_ms = u32::try_from(lock.as_millis()).unwrap_or(u32::MAX);
-                Ok((
-                    proto::ReceiveResponse { deliveries: out.deliveries, lock_ms, results },
-                    out.lease,
-                ))
-            }
+            Some(error) if deliveries.is_empty() && results.is_empty() => Err(error),
+            _ => Ok((proto::ReceiveResponse { deliveries, lock_ms, results }, lease)),
         }
     }
 
@@ -194,7 +183,7 @@ impl<'a> Worker<'a> {
     /// The future may be dropped, because the outlet keeps the place in line.
     pub(super) async fn wait_for_memory(&mut self) {
         if let Some(bytes) = self.lacking_bytes {
-            self.granted = Some(self.outlet.wait_for_lease(bytes, bytes).await);
+            self.granted = Some(self.room.outlet.wait_for_lease(bytes, bytes).await);
             self.lacking_bytes = None;
         }
     }
@@ -245,18 +234,9 @@ impl<'a> Worker<'a> {
         session_end: SessionEnd,
     ) {
         let last = self.fetcher.partitions().map(|at| (at, self.member_id));
-        let acknowledgement = |(at, member_id)| Acknowledgements {
-            at,
-            member_id,
-            acks: Vec::new(),
-            session_end: Some(session_end),
-        };
-        let acknowledgements = last.chain(acquisitions).map(acknowledgement).collect();
-        self.shared
-            .broker
-            .routed()
-            .share(ShareCall { group: self.group.clone(), acknowledgements, acquire: None })
-            .await;
+        let session_end = Some(session_end);
+        let end = |(at, member_id)| Acknowledgements { at, member_id, acks: vec![], session_end };
+        acknowledge(self.shared, &self.group, last.chain(acquisitions).map(end).collect()).await;
     }
 
     /// Adds new partitions of the topics. It also checks the permissions, and so runs before every exchange (S4).
@@ -274,12 +254,8 @@ impl<'a> Worker<'a> {
         for name in &self.topics {
             rights.check(Read.on_topic(name.as_str()))?;
             let topic = image.topic(name.as_str()).ok_or_else(|| unknown_topic(name))?;
-            partitions.extend(
-                topic
-                    .partitions
-                    .keys()
-                    .map(|&partition| TopicIdPartition { topic_id: topic.id, partition }),
-            );
+            let at = |&partition| TopicIdPartition { topic_id: topic.id, partition };
+            partitions.extend(topic.partitions.keys().map(at));
         }
         Ok(partitions)
     }
@@ -290,30 +266,25 @@ impl<'a> Worker<'a> {
         at: TopicIdPartition,
         Acquisition { batches, ranges }: Acquisition,
     ) -> Result<(), Error> {
-        let topic = self
-            .shared
-            .feed
-            .with_image(|image| Some(image.topic_by_id(at.topic_id)?.name.to_string()));
+        let &Self { shared, member_id, .. } = self;
+        let topic =
+            shared.feed.with_image(|it| Some(it.topic_by_id(at.topic_id)?.name.to_string()));
         let (Some(topic), Some(first)) = (topic, ranges.first()) else { return Ok(()) };
-        self.shared
-            .metrics
-            .fetched_bytes
-            .inc_by(batches.iter().map(|batch| batch.len() as u64).sum());
+        shared.metrics.fetched_bytes.inc_by(batches.iter().map(|batch| batch.len() as u64).sum());
         let mut next = first.first;
         if out.bytes_left > 0 {
             let mut decoded =
                 decode(Form::Records, batches, &Hidden::default(), next, out.bytes_left).await?;
-            if !out.make_room(decoded.bytes, self.outlet) {
+            if !out.make_room(decoded.bytes, &self.room.outlet) {
                 decoded = Decoded::default();
             }
             next = decoded.next_offset.unwrap_or(next);
             out.deliveries.extend(decoded.records.into_iter().filter_map(|record| {
                 let offset = Offset(record.offset);
-                let range = ranges
-                    .get(ranges.partition_point(|range| range.last < offset))
-                    .filter(|range| range.first <= offset)?;
+                let range = ranges.get(ranges.partition_point(|range| range.last < offset));
+                let range = range.filter(|range| range.first <= offset)?;
                 Some(proto::Delivery {
-                    token: Token { at, offset, member_id: self.member_id }.to_string(),
+                    token: Token { at, offset, member_id }.to_string(),
                     topic: topic.clone(),
                     partition: at.partition.0,
                     record: Some(Record { partition: at.partition.0, ..record }),
@@ -326,12 +297,7 @@ impl<'a> Worker<'a> {
         };
         let acks: Vec<_> = ranges.iter().filter_map(withdrawal).collect();
         if !acks.is_empty() {
-            out.left_out.push(Acknowledgements {
-                at,
-                member_id: self.member_id,
-                acks,
-                session_end: None,
-            });
+            out.left_out.push(Acknowledgements { at, member_id, acks, session_end: None });
         }
         Ok(())
     }
