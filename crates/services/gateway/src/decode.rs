@@ -11,9 +11,9 @@ mod transcode;
 use bytes::{Bytes, BytesMut};
 use thalweg_proto::common::v1::Header;
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_record::{BatchError, BatchHeader, Batches, DecompressLimits, Record, records};
+use thalweg_record::{BatchError, BatchHeader, Batches, DecompressLimits, records};
 use thalweg_rpc::Error;
-use thalweg_types::{CompressionType, LeaderEpoch, Offset};
+use thalweg_types::{CompressionType, ErrorCode, LeaderEpoch, Offset};
 
 use crate::convert;
 
@@ -74,17 +74,14 @@ pub(crate) async fn decode(
     budget_bytes: usize,
 ) -> Result<Decoded, Error> {
     let result = match form {
-        Form::Batches => as_batches(batches, &|batch| hidden.covers(batch)),
+        Form::Batches => as_batches(&batches, |batch| hidden.covers(batch)),
         Form::BatchesAndMarkers => {
-            as_batches(batches, &|batch| hidden.covers(batch) && !batch.attributes.is_control())
+            as_batches(&batches, |batch| hidden.covers(batch) && !batch.attributes.is_control())
         }
         Form::Records if is_heavy(&batches) => {
             let hidden = hidden.clone();
             let work = move || as_records(&batches, &hidden, from, budget_bytes);
-            match tokio::task::spawn_blocking(work).await {
-                Ok(result) => result,
-                Err(_) => return Err(thalweg_types::ErrorCode::UnknownServerError.into()),
-            }
+            tokio::task::spawn_blocking(work).await.map_err(|_| ErrorCode::UnknownServerError)?
         }
         Form::Records => as_records(&batches, hidden, from, budget_bytes),
     };
@@ -106,48 +103,30 @@ fn is_heavy(batches: &[Bytes]) -> bool {
         && batches.iter().any(is_compressed)
 }
 
+/// The slices between the hidden batches.
 fn as_batches(
-    batches: Vec<Bytes>,
-    is_hidden: &dyn Fn(&BatchHeader) -> bool,
+    batches: &[Bytes],
+    is_hidden: impl Fn(&BatchHeader) -> bool,
 ) -> Result<Decoded, BatchError> {
     let mut decoded = Decoded::default();
-    let mut has_hidden = false;
-    for bytes in batches.iter().filter(|bytes| !bytes.is_empty()) {
-        for batch in Batches::new(bytes) {
-            let (header, _) = batch?;
-            (decoded.next_offset, decoded.last_epoch) =
-                (Some(header.next_offset()), Some(header.leader_epoch));
-            if is_hidden(&header) {
-                has_hidden = true;
-            } else {
-                decoded.batches_end = decoded.next_offset;
-                decoded.bytes += header.size_bytes();
-            }
-        }
-    }
-    decoded.batches = if has_hidden { visible_runs(&batches, is_hidden)? } else { batches };
-    Ok(decoded)
-}
-
-/// The slices between the hidden batches.
-fn visible_runs(
-    batches: &[Bytes],
-    is_hidden: &dyn Fn(&BatchHeader) -> bool,
-) -> Result<Vec<Bytes>, BatchError> {
-    let mut runs = Vec::new();
     for bytes in batches {
         let (mut start, mut end) = (0, 0);
         for batch in Batches::new(bytes) {
             let (header, batch) = batch?;
+            decoded.next_offset = Some(header.next_offset());
+            decoded.last_epoch = Some(header.leader_epoch);
             if is_hidden(&header) {
-                runs.extend((start < end).then(|| bytes.slice(start..end)));
+                decoded.batches.extend((start < end).then(|| bytes.slice(start..end)));
                 start = end + batch.len();
+            } else {
+                decoded.batches_end = decoded.next_offset;
+                decoded.bytes += batch.len();
             }
             end += batch.len();
         }
-        runs.extend((start < end).then(|| bytes.slice(start..end)));
+        decoded.batches.extend((start < end).then(|| bytes.slice(start..end)));
     }
-    Ok(runs)
+    Ok(decoded)
 }
 
 pub(crate) fn as_records(
@@ -183,19 +162,39 @@ fn take_batch(
     budget_bytes: usize,
 ) -> Result<(), BatchError> {
     let records = records(batch, &DecompressLimits::default())?;
-    let mut payloads = match records.header().attributes.compression() {
-        Some(CompressionType::None) => Payloads::Slices(batch),
-        _ => Payloads::Copies(BytesMut::with_capacity(records.size_bytes())),
+    let header = records.header();
+    // Decompressed payloads lie in a buffer that is about to go, so they are copied into one that is large enough for all of them.
+    let is_compressed = header.attributes.compression() != Some(CompressionType::None);
+    let mut copies = is_compressed.then(|| BytesMut::with_capacity(records.size_bytes()));
+    let mut take = |field: &[u8]| match &mut copies {
+        None => batch.slice_ref(field),
+        Some(buffer) => {
+            buffer.extend_from_slice(field);
+            buffer.split().freeze()
+        }
     };
-    let timestamp_type = convert::timestamp_type(records.header().attributes.timestamp_type());
-    let leader_epoch = records.header().leader_epoch.0;
+    let timestamp_type = convert::timestamp_type(header.attributes.timestamp_type()).into();
     for record in &records {
         let record = record?;
         if record.offset < from {
             continue;
         }
         let next_offset = record.offset.checked_add(1);
-        let record = payloads.record(&record, timestamp_type.into(), leader_epoch);
+        let headers = record.headers.map(|header| Header {
+            // Kafka's clients write UTF-8 here, but nothing stops others.
+            key: String::from_utf8_lossy(header.key).into_owned(),
+            value: header.value.map(&mut take),
+        });
+        let record = proto::Record {
+            offset: record.offset.0,
+            timestamp_ms: record.timestamp.0,
+            timestamp_type,
+            leader_epoch: header.leader_epoch.0,
+            partition: 0,
+            headers: headers.collect(),
+            key: record.key.map(&mut take),
+            value: record.value.map(&mut take),
+        };
         let bytes = charged_bytes(&record);
         if !decoded.records.is_empty() && decoded.bytes.saturating_add(bytes) > budget_bytes {
             decoded.is_cut = true;
@@ -213,52 +212,6 @@ pub(crate) fn charged_bytes(record: &proto::Record) -> usize {
     let length = |field: &Option<Bytes>| field.as_ref().map_or(0, Bytes::len);
     let headers = record.headers.iter().map(|header| header.key.len() + length(&header.value));
     RECORD_OVERHEAD_BYTES + length(&record.key) + length(&record.value) + headers.sum::<usize>()
-}
-
-/// Where the payloads of one batch's records come from.
-enum Payloads<'a> {
-    /// They lie in the batch.
-    Slices(&'a Bytes),
-    /// They lie in a buffer that is about to go: copied into this one, which is large enough for all of them.
-    Copies(BytesMut),
-}
-
-impl Payloads<'_> {
-    fn record(
-        &mut self,
-        record: &Record<'_>,
-        timestamp_type: i32,
-        leader_epoch: i32,
-    ) -> proto::Record {
-        proto::Record {
-            offset: record.offset.0,
-            timestamp_ms: record.timestamp.0,
-            timestamp_type,
-            leader_epoch,
-            partition: 0,
-            key: record.key.map(|key| self.take(key)),
-            value: record.value.map(|value| self.take(value)),
-            headers: record
-                .headers
-                .clone()
-                .map(|header| Header {
-                    // Kafka's clients write UTF-8 here, but nothing stops others.
-                    key: String::from_utf8_lossy(header.key).into_owned(),
-                    value: header.value.map(|value| self.take(value)),
-                })
-                .collect(),
-        }
-    }
-
-    fn take(&mut self, field: &[u8]) -> Bytes {
-        match self {
-            Self::Slices(batch) => batch.slice_ref(field),
-            Self::Copies(buffer) => {
-                buffer.extend_from_slice(field);
-                buffer.split().freeze()
-            }
-        }
-    }
 }
 
 #[cfg(test)]

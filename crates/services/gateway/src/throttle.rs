@@ -4,15 +4,14 @@
 //! A stream flows more slowly: its bytes are counted as they pass, and while the client owes time, the service neither reads nor makes
 //! another message ([`turn`]). A single call waits before it begins, or is refused if that would take longer than [`PAUSE_MAX`].
 
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, Either};
 use http::{Request, Response};
-use http_body::{Frame, SizeHint};
+use http_body_util::BodyExt as _;
 use thalweg_access::{Account, Meters, Mutation, NamedTopic, PAUSE_MAX};
 use thalweg_metadata_core::access::QuotaKind;
 use thalweg_rpc::stack::CallService;
@@ -45,13 +44,6 @@ pub(crate) struct Changing(Account, Mutation);
 struct Flow {
     kind: QuotaKind,
     is_stream: bool,
-}
-
-/// A body whose bytes are charged.
-struct Charged {
-    inner: Body,
-    account: Arc<Account>,
-    kind: QuotaKind,
 }
 
 pub(crate) fn throttled<S>(inner: S, shared: &Shared) -> Throttled<S> {
@@ -99,9 +91,14 @@ impl<S: CallService> Service<Request<Body>> for Throttled<S> {
             if let Err(refusal) = wait_for_turn(&account, flow).await {
                 return Ok(Status::from(refusal).into_http());
             }
-            let charged = |kind, inner| match charged_flow.filter(|flow| flow.kind == kind) {
-                Some(_) => Body::new(Charged { inner, account: Arc::clone(&account), kind }),
-                None => inner,
+            let charged = |kind, body: Body| {
+                if charged_flow.is_none_or(|flow| flow.kind != kind) {
+                    return body;
+                }
+                let account = Arc::clone(&account);
+                Body::new(body.inspect_frame(move |frame| {
+                    account.charge(kind, frame.data_ref().map_or(0, Bytes::len));
+                }))
             };
             request.extensions_mut().insert(Arc::clone(&account));
             let request = request.map(|body| charged(QuotaKind::ProducerBytes, body));
@@ -178,29 +175,5 @@ impl Flow {
             _ => return None,
         };
         Some(Self { kind, is_stream })
-    }
-}
-
-impl http_body::Body for Charged {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let frame = ready!(Pin::new(&mut self.inner).poll_frame(context));
-        if let Some(Ok(frame)) = &frame {
-            self.account.charge(self.kind, frame.data_ref().map_or(0, Bytes::len));
-        }
-        Poll::Ready(frame)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.inner.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.inner.size_hint()
     }
 }

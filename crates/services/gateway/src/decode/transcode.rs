@@ -173,11 +173,8 @@ impl Transcoder {
         let open_bytes = self.open.as_ref().map_or(0, RecordsCursor::size_bytes);
         let stored_bytes = open_bytes + self.runs.iter().map(Bytes::len).sum::<usize>();
         // Whole offsets and timestamps take more room than the deltas in a batch.
-        let capacity = if self.matching.is_some() {
-            0
-        } else {
-            limits.bytes.min(stored_bytes + stored_bytes / 4)
-        };
+        let likely_bytes = limits.bytes.min(stored_bytes + stored_bytes / 4);
+        let capacity = if self.matching.is_some() { 0 } else { likely_bytes };
         let mut taken = Transcoded { encoded: Vec::with_capacity(capacity), ..Default::default() };
         let filled = self.failure.take().map_or(Ok(()), Err);
         if let Err(error) = filled.and_then(|()| self.fill(&mut taken, limits)) {
@@ -203,9 +200,8 @@ impl Transcoder {
             }
             let timestamp_type = convert::timestamp_type(header.attributes.timestamp_type()) as i64;
             let leader_epoch = header.leader_epoch.0.into();
-            taken
-                .encoded
-                .message(RECORDS, &Fields { record, timestamp_type, leader_epoch, partition });
+            let fields = Fields { record, timestamp_type, leader_epoch, partition };
+            taken.encoded.message(RECORDS, &fields);
             taken.offsets.push(record.offset.0);
             taken.bytes = bytes;
             true
