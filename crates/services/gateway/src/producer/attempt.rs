@@ -33,10 +33,10 @@ impl Attempt {
             // The standard puts the key in quotes, and most clients do not.
             let id = text.strip_prefix('"').and_then(|it| it.strip_suffix('"')).unwrap_or(text);
             if id.is_empty() {
-                return Err(refusal(format!("header {name} must be ASCII text, and not empty")));
+                return Err(refusal(name, "must be ASCII text, and not empty"));
             }
             if request_id.replace(id).is_some_and(|other| other != id) {
-                return Err(refusal(format!("header {name} gives the request a second id")));
+                return Err(refusal(name, "gives the request a second id"));
             }
         }
         let is_retry = headers.contains_key(RETRY_HEADER);
@@ -44,12 +44,9 @@ impl Attempt {
     }
 
     pub(super) fn of_stream(headers: &MetadataMap) -> Result<Self, Error> {
-        match REQUEST_ID_HEADERS.into_iter().find(|name| headers.contains_key(*name)) {
-            Some(name) => Err(refusal(format!(
-                "header {name} cannot stand for a stream; give each request its own request_id"
-            ))),
-            None => Self::of_call(headers),
-        }
+        let why = "cannot stand for a stream; give each request its own request_id";
+        let given = REQUEST_ID_HEADERS.into_iter().find(|name| headers.contains_key(*name));
+        given.map_or_else(|| Self::of_call(headers), |name| Err(refusal(name, why)))
     }
 
     /// Gives the request the id of the headers, and says whether it is repeatable.
@@ -91,6 +88,6 @@ pub(super) fn without_retry(mut error: Error) -> Status {
     status
 }
 
-fn refusal(message: String) -> Error {
-    Error::invalid_request(message).not_applied()
+fn refusal(header: &str, why: &str) -> Error {
+    Error::invalid_request(format!("header {header} {why}")).not_applied()
 }

@@ -8,10 +8,10 @@ use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_record::{BatchHeader, Batches};
-use thalweg_routes::{ProduceCall, Produced, Receipt, Transaction};
+use thalweg_routes::{ProduceCall, Produced, Receipt};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{
-    Acks, CompressionType, ErrorCode, Offset, Outcome, PartitionIndex, ProducerId, TopicName,
+    Acks, CompressionType, ErrorCode, Offset, Outcome, PartitionIndex, ProducerId,
 };
 use tokio::time::Instant;
 
@@ -34,7 +34,7 @@ struct Delivery<'a> {
     context: &'a CallContext,
     /// With the topic's limit on a batch. `None` if the plan's batches stay its own.
     sharer: Option<(Sharer<'a>, usize)>,
-    topic: TopicName,
+    order: &'a Order,
     acks: Acks,
     timeout: Duration,
     /// Its batches have sequences, or a request id.
@@ -42,7 +42,6 @@ struct Delivery<'a> {
     pending_compression: CompressionType,
     topic_is_new: bool,
     expected_offset: Option<Offset>,
-    transaction: Option<Transaction>,
     partition_count: Option<u32>,
 }
 
@@ -104,7 +103,7 @@ pub(super) async fn deliver(
         return Err(if has_id { failure::with_id(error) } else { error });
     }
     Ok(proto::ProduceResponse {
-        topic: delivery.topic.as_str().to_owned(),
+        topic: order.topic.as_str().to_owned(),
         partitions,
         producer_token: turn.map(|it| it.token().to_bytes()).unwrap_or_default(),
     })
@@ -126,15 +125,14 @@ pub(super) async fn look_up(
     };
     let results = parts.iter_mut().map(|part| delivery.deliver_part(part, delivery.timeout));
     let results = join_all(results).await;
-    let mut found: Vec<Delivered> = parts.into_iter().zip(results).collect();
-    found
-        .retain(|(_, it)| !it.as_ref().is_err_and(|it| it.code == ErrorCode::InvalidUpdateVersion));
-    Ok(found)
+    let is_absent = |error: &Error| error.code == ErrorCode::InvalidUpdateVersion;
+    let all = parts.into_iter().zip(results);
+    Ok(all.filter(|(_, result)| !result.as_ref().is_err_and(is_absent)).collect())
 }
 
 impl<'a> Delivery<'a> {
     /// For batches that go by themselves.
-    fn new(shared: &'a Shared, context: &'a CallContext, order: &Order) -> Result<Self, Error> {
+    fn new(shared: &'a Shared, context: &'a CallContext, order: &'a Order) -> Result<Self, Error> {
         let timeout = order.timeout.min(context.deadline.remaining());
         if timeout.is_zero() {
             return Err(Error::expired_before_start());
@@ -143,14 +141,13 @@ impl<'a> Delivery<'a> {
             shared,
             context,
             sharer: None,
-            topic: order.topic.clone(),
+            order,
             acks: order.acks,
             timeout,
             is_idempotent: false,
             pending_compression: CompressionType::None,
             topic_is_new: false,
             expected_offset: order.expected_offset,
-            transaction: order.transaction.clone(),
             partition_count: None,
         })
     }
@@ -200,7 +197,7 @@ impl<'a> Delivery<'a> {
 
     async fn deliver_part(&self, part: &mut Part, timeout: Duration) -> Result<Produced, Error> {
         let batch = std::mem::take(&mut part.batch);
-        let producer = self.transaction.as_ref().and_then(|transaction| {
+        let producer = self.order.transaction.as_ref().and_then(|transaction| {
             let (header, _) = Batches::new(&batch).next()?.ok()?;
             Some((transaction.id.as_str(), (header.producer_id, header.producer_epoch)))
         });
@@ -220,7 +217,7 @@ impl<'a> Delivery<'a> {
             self.shared.broker.produce(self.call(part.partition, batch, timeout)).await
         };
         if let (&Ok(produced @ Produced { duplicate: true, .. }), Some(sent)) = (&result, sent) {
-            let at = (&self.topic, part.partition);
+            let at = (&self.order.topic, part.partition);
             result = Box::pin(repeats::confirm(self.shared, at, produced, sent)).await;
         }
         let result = result.map_err(|error| with_request_indexes(error, &part.record_indexes));
@@ -255,13 +252,13 @@ impl<'a> Delivery<'a> {
 
     fn call(&self, partition: PartitionIndex, batch: BytesMut, timeout: Duration) -> ProduceCall {
         ProduceCall {
-            topic: self.topic.clone(),
+            topic: self.order.topic.clone(),
             partition,
             batch,
             acks: self.acks,
             timeout,
             expected_offset: self.expected_offset,
-            transaction: self.transaction.clone(),
+            transaction: self.order.transaction.clone(),
             partition_count: self.partition_count,
         }
     }
@@ -304,10 +301,8 @@ fn answered(part: Part, result: Result<Produced, Error>) -> proto::ProducedParti
         base_offset: Offset::NONE.0,
         record_count: part.record_count,
         record_indexes: part.record_indexes,
-        log_append_time_ms: None,
         log_start_offset: Offset::NONE.0,
-        error: None,
-        duplicate: false,
+        ..Default::default()
     };
     match result {
         Ok(produced) => proto::ProducedPartition {

@@ -1,5 +1,6 @@
 //! A validated produce request: its options as domain types, and its records or batch.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,8 +9,8 @@ use thalweg_record::BatchHeader;
 use thalweg_routes::Transaction;
 use thalweg_rpc::Error;
 use thalweg_types::{
-    Acks, CompressionType, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicName,
-    TransactionProtocol,
+    Acks, CompressionType, ErrorCode, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence,
+    TopicName, TransactionProtocol,
 };
 
 use super::request::{ProduceRequest, RECORDS_MAX, Records};
@@ -52,8 +53,8 @@ pub(super) fn check(request: ProduceRequest) -> Result<(Order, Load), Error> {
     let request_id = check_request_id(&request)?;
     let numbered = check_numbered(&request)?;
     let transactional_id = match &numbered {
-        Some((token, _)) => Some(token.transactional_id.as_str()),
-        None => request.producer.as_ref().map(|given| given.transactional_id.as_str()),
+        Some((token, _)) => token.transactional_id.as_str(),
+        None => request.producer.as_ref().map_or("", |given| &given.transactional_id),
     };
     let order = Order {
         topic: convert::topic_name(&request.topic)?,
@@ -66,24 +67,21 @@ pub(super) fn check(request: ProduceRequest) -> Result<(Order, Load), Error> {
         compression: convert::compression(request.compression)?,
         create_topic: request.create_topic,
         producer: request.producer.as_ref().map(check_producer).transpose()?,
-        transaction: transactional_id
-            .filter(|id| !id.is_empty())
-            .map(check_transaction)
-            .transpose()?,
-        expected_offset: request.expected_offset.map(check_offset).transpose()?,
+        transaction: check_transaction(transactional_id)?,
+        expected_offset: request.expected_offset.map(Offset),
         numbered,
         request_id,
     };
-    if order.expected_offset.is_some() && order.partition.is_none() {
-        return Err(Error::invalid_request(
-            "partition is required with expected_offset: offsets are per partition",
-        ));
+    if let Some(offset) = request.expected_offset {
+        not_negative("expected_offset", offset)?;
+        let message = "partition is required with expected_offset: offsets are per partition";
+        require(order.partition.is_some(), message)?;
     }
     let is_repeatable = order.numbered.is_some() || order.request_id.is_some();
     if (order.transaction.is_some() || is_repeatable) && order.acks != Acks::All {
         // A commit, a token or an id could otherwise cover records that the next leader lacks (X8).
         let message = "acks must be ACKS_ALL with request_id, transactional_id or producer_token";
-        return Err(Error::new(thalweg_types::ErrorCode::InvalidRequiredAcks, message));
+        return Err(Error::new(ErrorCode::InvalidRequiredAcks, message));
     }
     if order.topic.is_internal() {
         return Err(internal_topic(&order.topic));
@@ -98,7 +96,7 @@ pub(super) fn check(request: ProduceRequest) -> Result<(Order, Load), Error> {
 
 pub(super) fn internal_topic(topic: &TopicName) -> Error {
     let message = format!("cannot produce to internal topic {topic}");
-    Error::new(thalweg_types::ErrorCode::TopicAuthorizationFailed, message)
+    Error::new(ErrorCode::TopicAuthorizationFailed, message)
 }
 
 fn check_request_id(request: &proto::ProduceRequest) -> Result<Option<String>, Error> {
@@ -139,12 +137,9 @@ fn check_numbered(request: &proto::ProduceRequest) -> Result<Option<(Token, u64)
 
 fn check_records(order: &Order, records: Records) -> Result<Load, Error> {
     convert::some_but_at_most("records", records.count, RECORDS_MAX)?;
-    if order.producer.is_some() && order.partition.is_none() {
-        return Err(Error::invalid_request(
-            "partition is required with producer: sequence numbers are per partition; to write by \
-             key, name the topic in InitProducer and send its producer_token instead",
-        ));
-    }
+    let message = "partition is required with producer: sequence numbers are per partition; to write by \
+                   key, name the topic in InitProducer and send its producer_token instead";
+    require(order.producer.is_none() || order.partition.is_some(), message)?;
     Ok(Load::Records(records))
 }
 
@@ -152,15 +147,10 @@ fn check_batch(order: &Order, batch: Bytes) -> Result<Load, Error> {
     let Some(partition) = order.partition else {
         return Err(Error::invalid_request("partition is required with batch"));
     };
-    if order.compression != CompressionType::None {
-        return Err(Error::invalid_request("compression must not be set with batch"));
-    }
+    require(order.compression == CompressionType::None, "compression must not be set with batch")?;
     if let Some(given) = order.producer {
-        if order.transaction.is_none() {
-            return Err(Error::invalid_request(
-                "producer must not be set with batch, except to give a transactional_id",
-            ));
-        }
+        let message = "producer must not be set with batch, except to give a transactional_id";
+        require(order.transaction.is_some(), message)?;
         // A header that cannot be read is refused with the rest of the batch.
         if let Ok(header) = BatchHeader::parse(&batch) {
             check_transactional_batch(&header, given)?;
@@ -174,11 +164,8 @@ fn check_transactional_batch(
     given: (ProducerId, ProducerEpoch, Sequence),
 ) -> Result<(), Error> {
     // The log would take it as a plain batch, and no abort would hide it.
-    if !header.attributes.is_transactional() {
-        return Err(Error::invalid_request(
-            "transactional_id is set, but the batch lacks the transactional flag",
-        ));
-    }
+    let message = "transactional_id is set, but the batch lacks the transactional flag";
+    require(header.attributes.is_transactional(), message)?;
     let (id, epoch, sequence) = (header.producer_id, header.producer_epoch, header.base_sequence);
     if given != (id, epoch, sequence) && given != (ProducerId(0), ProducerEpoch(0), Sequence(0)) {
         return Err(Error::invalid_request(format!(
@@ -189,28 +176,23 @@ fn check_transactional_batch(
     Ok(())
 }
 
-fn check_offset(given: i64) -> Result<Offset, Error> {
-    match given {
-        0.. => Ok(Offset(given)),
-        _ => {
-            let message = format!("expected_offset must not be negative: {given}");
-            Err(Error::invalid_request(message))
-        }
-    }
-}
-
 fn check_producer(
     given: &proto::ProducerSequence,
 ) -> Result<(ProducerId, ProducerEpoch, Sequence), Error> {
     let (id, epoch) = convert::producer(given.producer_id, given.producer_epoch)?;
-    match given.base_sequence {
-        sequence @ 0.. => Ok((id, epoch, Sequence(sequence))),
-        sequence => {
-            Err(Error::invalid_request(format!("base_sequence must not be negative: {sequence}")))
-        }
-    }
+    not_negative("base_sequence", given.base_sequence.into())?;
+    Ok((id, epoch, Sequence(given.base_sequence)))
 }
 
-fn check_transaction(id: &str) -> Result<Transaction, Error> {
-    Ok(Transaction { id: transactional_id(id)?.into(), protocol: TransactionProtocol::V2 })
+fn check_transaction(id: &str) -> Result<Option<Transaction>, Error> {
+    let id = (!id.is_empty()).then(|| transactional_id(id)).transpose()?;
+    Ok(id.map(|id| Transaction { id: id.into(), protocol: TransactionProtocol::V2 }))
+}
+
+fn not_negative(field: &str, value: i64) -> Result<(), Error> {
+    require(value >= 0, format_args!("{field} must not be negative: {value}"))
+}
+
+fn require(is_met: bool, otherwise: impl Display) -> Result<(), Error> {
+    if is_met { Ok(()) } else { Err(Error::invalid_request(otherwise.to_string())) }
 }

@@ -197,8 +197,7 @@ fn count_of(topic: &Topic) -> u32 {
 }
 
 fn checksum_of(content: &[u8]) -> [u8; 4] {
-    let [_, _, _, _, sum @ ..] = checksum(CrcAlgorithm::Crc32Iscsi, content).to_be_bytes();
-    sum
+    (checksum(CrcAlgorithm::Crc32Iscsi, content) as u32).to_be_bytes()
 }
 
 // ---- Turn ----

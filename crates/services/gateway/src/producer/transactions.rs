@@ -48,9 +48,8 @@ pub(crate) async fn init(
         (None, None) => (ProducerId::NONE, ProducerEpoch::NONE),
         (Some(id), Some(epoch)) => convert::producer(id, epoch)?,
         _ => {
-            return Err(Error::invalid_request(
-                "set both producer_id and producer_epoch, or neither",
-            ));
+            let message = "set both producer_id and producer_epoch, or neither";
+            return Err(Error::invalid_request(message));
         }
     };
     let timeout_ms = match request.transaction_timeout_ms {
