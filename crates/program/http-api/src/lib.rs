@@ -93,22 +93,17 @@ impl HttpApi {
 
     /// For the operations listener, which names each request's client.
     pub fn router(&self) -> Router {
-        let Options { serves_calls, serves_registry, .. } = self.0.options;
-        let paths = [
-            ("/v1/{*path}", serves_calls),
-            ("/topics/{*path}", serves_calls),
-            ("/thalweg.{*call}", serves_calls),
-            ("/dev/faults", self.0.options.faults.is_some()),
-        ];
-        let below = |root: &str| {
-            ["", "/", "/{*path}"].map(|rest| (format!("{root}{rest}"), serves_registry))
-        };
-        let paths = paths.into_iter().map(|(path, is_served)| (path.to_owned(), is_served));
-        let served = paths
-            .chain(registry::ROOTS.into_iter().flat_map(below))
-            .filter(|(_, is_served)| *is_served);
-        let router = served
-            .fold(Router::new(), |router, (path, _)| router.route(&path, any(server::answer)));
+        let options = &self.0.options;
+        let mut paths = Vec::from_iter(options.faults.as_ref().map(|_| "/dev/faults".to_owned()));
+        if options.serves_calls {
+            paths.extend(["/v1/{*path}", "/topics/{*path}", "/thalweg.{*call}"].map(str::to_owned));
+        }
+        if options.serves_registry {
+            let below = |root| ["", "/", "/{*path}"].map(|rest| format!("{root}{rest}"));
+            paths.extend(registry::ROOTS.into_iter().flat_map(below));
+        }
+        let router =
+            paths.iter().fold(Router::new(), |all, path| all.route(path, any(server::answer)));
         router.with_state(Arc::clone(&self.0))
     }
 }

@@ -2,7 +2,7 @@
 
 use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine as _};
-use http::{StatusCode, header};
+use http::{HeaderName, StatusCode, header};
 use prost::Message as _;
 use serde_json::{Value, json};
 use thalweg_rpc::Error;
@@ -11,7 +11,7 @@ use tonic::{Code, Status};
 
 use crate::media;
 
-pub(crate) const CHALLENGE: &str = r#"Basic realm="thalweg", charset="UTF-8""#;
+const CHALLENGE: &str = r#"Basic realm="thalweg", charset="UTF-8""#;
 
 #[derive(Debug)]
 pub(crate) struct Problem {
@@ -53,6 +53,28 @@ impl Problem {
         json["code"] = in_connect(self.error.grpc_code()).0.into();
         json["details"] = json!([{ "type": "thalweg.common.v1.ErrorDetail", "value": detail }]);
         json
+    }
+
+    pub(crate) fn respond_with(&self, json: &Value) -> Response {
+        let allow = self.allow.map(|methods| [(header::ALLOW, methods)]);
+        let extra = header_of(self.status).or(allow);
+        // A Connect client shows headers as metadata, so it finds the same there as over gRPC.
+        let headers = [
+            ("content-type", media::JSON),
+            ("thalweg-error", self.error.code.name()),
+            ("thalweg-retriable", if self.error.retriable { "true" } else { "false" }),
+        ];
+        (self.status, headers, extra, format!("{json}\n")).into_response()
+    }
+}
+
+/// The header that goes with a status.
+pub(crate) fn header_of(status: StatusCode) -> Option<[(HeaderName, &'static str); 1]> {
+    match status {
+        StatusCode::UNAUTHORIZED => Some([(header::WWW_AUTHENTICATE, CHALLENGE)]),
+        // A refused client that kept its connection would still hold a file descriptor.
+        StatusCode::TOO_MANY_REQUESTS => Some([(header::CONNECTION, "close")]),
+        _ => None,
     }
 }
 
@@ -123,23 +145,5 @@ impl From<Status> for Problem {
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         self.respond_with(&self.to_json())
-    }
-}
-
-impl Problem {
-    pub(crate) fn respond_with(&self, json: &Value) -> Response {
-        let extra = match (self.status, self.allow) {
-            (StatusCode::UNAUTHORIZED, _) => Some([(header::WWW_AUTHENTICATE, CHALLENGE)]),
-            // A refused client that kept its connection would still hold a file descriptor.
-            (StatusCode::TOO_MANY_REQUESTS, _) => Some([(header::CONNECTION, "close")]),
-            (_, allow) => allow.map(|methods| [(header::ALLOW, methods)]),
-        };
-        // A Connect client shows headers as metadata, so it finds the same there as over gRPC.
-        let headers = [
-            ("content-type", media::JSON),
-            ("thalweg-error", self.error.code.name()),
-            ("thalweg-retriable", if self.error.retriable { "true" } else { "false" }),
-        ];
-        (self.status, headers, extra, format!("{json}\n")).into_response()
     }
 }

@@ -39,11 +39,8 @@ pub(crate) const ROOTS: [&str; 10] = [
 
 pub(crate) async fn answer(call: Call<'_>, path: &[&str], body: Body) -> Result<Response, Refused> {
     // A subject may hold an encoded slash, so the path is split first.
-    let decoded = path
-        .iter()
-        .filter(|part| !part.is_empty())
-        .map(|part| percent_decode_str(part).decode_utf8());
-    let decoded = decoded.collect::<Result<Vec<_>, _>>();
+    let parts = path.iter().filter(|part| !part.is_empty());
+    let decoded: Result<Vec<_>, _> = parts.map(|it| percent_decode_str(it).decode_utf8()).collect();
     let decoded =
         decoded.map_err(|_| Refused::plain(StatusCode::BAD_REQUEST, "the path is not UTF-8"))?;
     let path: Vec<&str> = decoded.iter().map(|part| unqualified(part)).collect();
@@ -92,13 +89,8 @@ async fn get(call: &Call<'_>, routes: &mut Routes, path: &[&str]) -> Result<Valu
         ["contexts"] => Ok(routes.contexts()),
         // New serializers ask for associations first. The list is always empty, so its filters can be ignored.
         ["associations", "resources" | "subjects", ..] => {
-            routes.input.pass_over(&[
-                "resourceType",
-                "associationType",
-                "lifecycle",
-                "offset",
-                "limit",
-            ]);
+            let filters = ["resourceType", "associationType", "lifecycle", "offset", "limit"];
+            routes.input.pass_over(&filters);
             Ok(json!([]))
         }
         ["v1", "metadata", "id"] => {

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use http::StatusCode;
 use serde::Serialize;
 use serde_json::Value;
-use thalweg_proto::producer::v1::{ProduceRequest, ProducedPartition};
+use thalweg_proto::producer::v1::produce_request::Payload;
+use thalweg_proto::producer::v1::{ProduceRequest, ProducedPartition, Record, Records};
 use thalweg_routes::Receipt;
 use thalweg_rpc::Error;
 use tonic::Code;
@@ -47,10 +48,12 @@ impl Called {
     pub(super) async fn produce(
         gateway: &Gateway,
         request: ProduceRequest,
+        records: Vec<Record>,
         is_look_up: bool,
     ) -> Self {
-        let (mut request, receipt) =
-            (tonic::Request::new(request), Receipt { is_look_up, ..Receipt::default() });
+        let payload = Some(Payload::Records(Records { records }));
+        let mut request = tonic::Request::new(ProduceRequest { payload, ..request });
+        let receipt = Receipt { is_look_up, ..Receipt::default() };
         request.extensions_mut().insert(receipt.clone());
         match gateway.producer().produce(request).await.map(tonic::Response::into_inner) {
             Ok(produced) => {

@@ -12,8 +12,7 @@ use http::request::Parts as Head;
 use serde::Serialize;
 use serde_json::Value;
 use thalweg_client_core::partitioner::partition_of;
-use thalweg_proto::producer::v1::produce_request::Payload;
-use thalweg_proto::producer::v1::{ProduceRequest, Record, Records};
+use thalweg_proto::producer::v1::{ProduceRequest, Record};
 use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation::Write;
@@ -107,8 +106,6 @@ pub(crate) async fn post(
         for (own, record) in partitions.iter_mut().zip(&records) {
             *own = own.or_else(|| Some(partition_of(record.key.as_ref()?, count).0));
         }
-    }
-    if count.is_some() {
         // The body takes several calls, so none of them sees whether the topic refuses a record of another.
         let found =
             produce(&call.gateway, &request, partitions.clone(), records.clone(), true).await;
@@ -155,9 +152,8 @@ async fn produce(
         groups.entry(partition).or_default().extend([(position, record)]);
     }
     let calls = groups.into_iter().map(|(partition, (positions, records))| async move {
-        let payload = Some(Payload::Records(Records { records }));
-        let request = ProduceRequest { partition, payload, ..request.clone() };
-        (positions, Called::produce(gateway, request, is_look_up).await)
+        let request = ProduceRequest { partition, ..request.clone() };
+        (positions, Called::produce(gateway, request, records, is_look_up).await)
     });
     let mut answers = stream::iter(calls.collect::<Vec<_>>()).buffered(CALLS_IN_FLIGHT_MAX);
     while let Some((positions, called)) = answers.next().await {

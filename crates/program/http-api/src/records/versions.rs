@@ -4,8 +4,7 @@
 //! id. With one of the key's, it may even go to another partition. So the body is also looked up as earlier versions encode it: always for
 //! the key, and for the value only when the id turns out to be used.
 
-use thalweg_proto::producer::v1::produce_request::Payload;
-use thalweg_proto::producer::v1::{ProduceRequest, Record, Records};
+use thalweg_proto::producer::v1::{ProduceRequest, Record};
 use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 use tonic::Code;
@@ -99,13 +98,7 @@ impl Writing<'_> {
     }
 
     async fn call(&self, records: Vec<Record>, is_look_up: bool) -> Called {
-        let payload = Some(Payload::Records(Records { records }));
-        Called::produce(
-            self.gateway,
-            ProduceRequest { payload, ..self.request.clone() },
-            is_look_up,
-        )
-        .await
+        Called::produce(self.gateway, self.request.clone(), records, is_look_up).await
     }
 
     /// Closes the records that a call with the open ones has stored or found.

@@ -10,8 +10,7 @@ use http::StatusCode;
 use serde::Serialize;
 use serde_json::Value;
 use thalweg_proto::common::v1::{Compression, Header};
-use thalweg_proto::producer::v1::produce_request::Payload;
-use thalweg_proto::producer::v1::{ProduceRequest, Record, Records};
+use thalweg_proto::producer::v1::{ProduceRequest, Record};
 
 use super::encode::Encoding;
 use super::fates::{Called, Fate, Fates};
@@ -70,7 +69,7 @@ pub(crate) async fn post(call: Call<'_>, topic: &str, body: Body) -> Result<Resp
     };
     let (producer_token, request_number) = numbering(heed)?;
     let has_id = heed.request_id_header().is_some() && producer_token.is_empty();
-    let mut request = ProduceRequest {
+    let request = ProduceRequest {
         expected_offset: query.parsed("expected_offset")?,
         producer_token,
         request_number,
@@ -89,8 +88,8 @@ pub(crate) async fn post(call: Call<'_>, topic: &str, body: Body) -> Result<Resp
     } else {
         encoding.apply(&call.gateway, &mut records).await?;
         let (mut fates, in_body) = (Fates::new(records.len()), Vec::from_iter(0..records.len()));
-        request.payload = Some(Payload::Records(Records { records }));
-        let token = fates.note(Called::produce(&call.gateway, request, false).await, &in_body);
+        let token =
+            fates.note(Called::produce(&call.gateway, request, records, false).await, &in_body);
         (fates, token)
     };
     if has_id || request_number > 0 {

@@ -8,7 +8,7 @@ use thalweg_types::Outcome;
 use tonic::Status;
 
 use super::MEDIA_TYPE;
-use crate::problem::{CHALLENGE, Problem};
+use crate::problem::{Problem, header_of};
 
 #[derive(Debug)]
 pub(crate) struct Refused {
@@ -39,21 +39,16 @@ impl From<Problem> for Refused {
             _ if error.retriable => 50301,
             status => status.into(),
         };
-        let doubt = if code == 50301 && error.outcome == Outcome::Unknown {
-            "; it may have been applied"
-        } else {
-            ""
-        };
+        let is_in_doubt = code == 50301 && error.outcome == Outcome::Unknown;
+        let doubt = if is_in_doubt { "; it may have been applied" } else { "" };
         Self::new(code, format!("{}{doubt}", error.message))
     }
 }
 
 impl From<Status> for Refused {
     fn from(status: Status) -> Self {
-        let code = status
-            .metadata()
-            .get(REGISTRY_CODE_HEADER)
-            .and_then(|code| code.to_str().ok()?.parse().ok());
+        let code = status.metadata().get(REGISTRY_CODE_HEADER);
+        let code = code.and_then(|code| code.to_str().ok()?.parse().ok());
         let refused = Self::from(Problem::from(status));
         Self { code: code.unwrap_or(refused.code), ..refused }
     }
@@ -64,12 +59,7 @@ impl IntoResponse for Refused {
         let status = u16::try_from(if self.code > 999 { self.code / 100 } else { self.code })
             .unwrap_or_default();
         let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        let extra = match status {
-            StatusCode::UNAUTHORIZED => Some([(header::WWW_AUTHENTICATE, CHALLENGE)]),
-            StatusCode::TOO_MANY_REQUESTS => Some([(header::CONNECTION, "close")]),
-            _ => None,
-        };
         let body = json!({ "error_code": self.code, "message": self.message }).to_string();
-        (status, [(header::CONTENT_TYPE, MEDIA_TYPE)], extra, body).into_response()
+        (status, [(header::CONTENT_TYPE, MEDIA_TYPE)], header_of(status), body).into_response()
     }
 }

@@ -83,12 +83,11 @@ impl Routes {
             }
         }
         let mut previous = self.alter(subject, request).await?;
-        let defaults = [Level::default().to_string(), Mode::default().to_string()];
-        for (value, default) in [&mut previous.level, &mut previous.mode].into_iter().zip(defaults)
-        {
-            if subject.is_empty() && value.is_empty() {
-                *value = default;
-            }
+        if subject.is_empty() && previous.level.is_empty() {
+            previous.level = Level::default().to_string();
+        }
+        if subject.is_empty() && previous.mode.is_empty() {
+            previous.mode = Mode::default().to_string();
         }
         setting
             .json(previous)
