@@ -29,7 +29,6 @@ use thalweg_proto::admin::v1 as proto;
 use crate::shared::Shared;
 
 pub(crate) use backups::audited;
-pub(crate) use changes::CHANGE_TIME_MAX;
 pub(crate) use describe::count_partitions;
 
 /// Topics in one call.
@@ -38,9 +37,14 @@ const TOPICS_MAX: usize = 1_000;
 /// Implements `thalweg.admin.v1.Admin`.
 pub(crate) struct AdminService(pub(crate) Arc<Shared>);
 
-/// Each row passes a method to its `async fn(&Shared, request, &CallContext)`. The method's permissions are in `rights/table.rs`.
+/// Each row passes a method to its `async fn(&Call, request)`. The method's permissions are in `rights/table.rs`. `$shared` is the server's
+/// field with the gateway. Methods that need more of the server follow in braces.
 macro_rules! methods {
-    (impl $service:path => $server:ident; $($method:ident($request:ident) -> $response:ident = $answer:path;)*) => {
+    (
+        impl $service:path => $server:ident.$shared:tt;
+        $($method:ident($request:ident) -> $response:ident = $answer:path;)*
+        $({ $($others:tt)* })?
+    ) => {
         #[tonic::async_trait]
         impl $service for $server {
             $(async fn $method(
@@ -48,8 +52,10 @@ macro_rules! methods {
                 request: tonic::Request<proto::$request>,
             ) -> Result<tonic::Response<proto::$response>, tonic::Status> {
                 let context = thalweg_rpc::context_of(&request);
-                Ok(tonic::Response::new($answer(&self.0, request.into_inner(), &context).await?))
+                let call = $crate::convert::Call { shared: self.$shared.clone(), context };
+                Ok(tonic::Response::new($answer(&call, request.into_inner()).await?))
             })*
+            $($($others)*)?
         }
     };
 }
@@ -57,7 +63,7 @@ macro_rules! methods {
 pub(crate) use methods;
 
 methods! {
-    impl proto::admin_server::Admin => AdminService;
+    impl proto::admin_server::Admin => AdminService.0;
     create_topics(CreateTopicsRequest) -> CreateTopicsResponse = changes::create_topics;
     delete_topics(DeleteTopicsRequest) -> DeleteTopicsResponse = changes::delete_topics;
     list_deleted_topics(ListDeletedTopicsRequest) -> ListDeletedTopicsResponse = trash::list;

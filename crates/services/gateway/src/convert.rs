@@ -1,12 +1,17 @@
 //! Converts the fields of gRPC requests to checked types. Every error names the field and the value, and says that nothing was applied.
 
+mod call;
+
+use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::common::v1 as common;
 use thalweg_proto::producer::v1 as producer;
 use thalweg_rpc::Error;
 use thalweg_types::{
     Acks, CompressionType, ErrorCode, IsolationLevel, PartitionIndex, ProducerEpoch, ProducerId,
-    TimestampType, TopicId, TopicName,
+    TimestampType, TopicId, TopicName, TopicPartition,
 };
+
+pub(crate) use call::Call;
 
 /// Longest piece of a wrong text that is shown back.
 const SHOWN_CHARS_MAX: usize = 64;
@@ -14,10 +19,12 @@ const SHOWN_CHARS_MAX: usize = 64;
 /// Longest name of a rack.
 const RACK_BYTES_MAX: usize = 249;
 
+const PAGE_SIZE_DEFAULT: usize = 1_000;
+const PAGE_SIZE_MAX: u32 = 10_000;
+
 pub(crate) fn topic_name(name: &str) -> Result<TopicName, Error> {
     TopicName::new(name).map_err(|rule| {
         Error::new(ErrorCode::InvalidTopicException, format!("topic {:?}: {rule}", shown(name)))
-            .not_applied()
     })
 }
 
@@ -52,11 +59,7 @@ pub(crate) fn acks(value: i32) -> Result<Acks, Error> {
         Ok(producer::Acks::Unspecified | producer::Acks::All) => Ok(Acks::All),
         Ok(producer::Acks::Leader) => Ok(Acks::Leader),
         Ok(producer::Acks::None) => Ok(Acks::None),
-        Err(_) => Err(Error::new(
-            ErrorCode::InvalidRequiredAcks,
-            format!("invalid value {value} for acks"),
-        )
-        .not_applied()),
+        Err(_) => Err(Error::new(ErrorCode::InvalidRequiredAcks, invalid("acks", value))),
     }
 }
 
@@ -69,11 +72,9 @@ pub(crate) fn compression(value: i32) -> Result<CompressionType, Error> {
         Ok(common::Compression::Snappy) => Ok(CompressionType::Snappy),
         Ok(common::Compression::Lz4) => Ok(CompressionType::Lz4),
         Ok(common::Compression::Zstd) => Ok(CompressionType::Zstd),
-        Err(_) => Err(Error::new(
-            ErrorCode::UnsupportedCompressionType,
-            format!("invalid value {value} for compression"),
-        )
-        .not_applied()),
+        Err(_) => {
+            Err(Error::new(ErrorCode::UnsupportedCompressionType, invalid("compression", value)))
+        }
     }
 }
 
@@ -83,8 +84,31 @@ pub(crate) fn isolation_level(value: i32) -> Result<IsolationLevel, Error> {
             Ok(IsolationLevel::ReadCommitted)
         }
         Ok(common::IsolationLevel::ReadUncommitted) => Ok(IsolationLevel::ReadUncommitted),
-        Err(_) => Err(Error::invalid_request(format!("invalid value {value} for isolation_level"))),
+        Err(_) => Err(Error::invalid_request(invalid("isolation_level", value))),
     }
+}
+
+/// An enum's value, which must be specified.
+pub(crate) fn known<T: TryFrom<i32>>(field: &str, value: i32) -> Result<T, Error> {
+    let known = T::try_from(value).ok().filter(|_| value != 0);
+    known.ok_or_else(|| Error::invalid_request(invalid(field, value)))
+}
+
+fn invalid(field: &str, value: i32) -> String {
+    format!("invalid value {value} for {field}")
+}
+
+pub(crate) fn page_size(size: u32) -> Result<usize, Error> {
+    let size = at_most("page_size", size, PAGE_SIZE_MAX)?;
+    Ok(if size == 0 { PAGE_SIZE_DEFAULT } else { size as usize })
+}
+
+pub(crate) fn named_partition(topic: &str, index: i32) -> Result<TopicPartition, Error> {
+    Ok(TopicPartition { topic: topic_name(topic)?, partition: partition(index)? })
+}
+
+pub(crate) fn listed_partition(at: &TopicPartition) -> Option<admin::TopicPartition> {
+    Some(admin::TopicPartition { topic: at.topic.to_string(), partition: at.partition.0 })
 }
 
 pub(crate) fn timestamp_type(value: TimestampType) -> common::TimestampType {
@@ -98,6 +122,11 @@ pub(crate) fn timestamp_type(value: TimestampType) -> common::TimestampType {
 pub(crate) fn rack(rack: String) -> Result<String, Error> {
     at_most("the length of rack", rack.len(), RACK_BYTES_MAX)?;
     Ok(rack)
+}
+
+/// Refuses the request with `message`, unless it is valid.
+pub(crate) fn ensure(is_valid: bool, message: &str) -> Result<(), Error> {
+    if is_valid { Ok(()) } else { Err(Error::invalid_request(message)) }
 }
 
 /// `value`, unless it is above `max`.

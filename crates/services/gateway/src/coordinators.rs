@@ -38,16 +38,51 @@ pub(crate) async fn ask(
     ask_as(shared, call, wait_max(context)).await
 }
 
+impl convert::Call {
+    pub(crate) async fn ask(
+        &self,
+        key: CoordinatorKey<'_>,
+        request: impl Into<Request>,
+        version: i16,
+    ) -> Result<Answer, Error> {
+        ask(&self.shared, key, request, version, &self.context).await
+    }
+}
+
+/// What all coordinators have listed, and the coordinators that could not be reached.
+#[derive(Default)]
+pub(crate) struct Listed<T> {
+    /// Sorted by id.
+    pub(crate) items: Vec<T>,
+    /// [`NodeId::NONE`] if no coordinator is live.
+    pub(crate) unreached: Vec<proto::UnreachedCoordinator>,
+}
+
 /// Asks every live coordinator once.
-pub(crate) async fn ask_each(
-    shared: &Shared,
+pub(crate) async fn list_all<T>(
+    call: &convert::Call,
     request: impl Into<Request>,
     version: i16,
-    context: &CallContext,
-) -> Result<Vec<(NodeId, Result<Response, Error>)>, Error> {
-    let wait_max = wait_max(context);
-    let asking = shared.coordinators.call_each(non_member(context), request.into(), version);
-    timeout(wait_max, asking).await.map_err(|_| Error::timed_out(wait_max))
+    listing: fn(Result<Response, Error>) -> Result<Vec<T>, Error>,
+    id: fn(&T) -> &str,
+) -> Result<Listed<T>, Error> {
+    let (client, wait_max) = (non_member(&call.context), wait_max(&call.context));
+    let asking = call.shared.coordinators.call_each(client, request.into(), version);
+    let answers = timeout(wait_max, asking).await.map_err(|_| Error::timed_out(wait_max))?;
+    let (mut items, mut unreached) = (Vec::new(), Vec::new());
+    for (NodeId(node_id), answer) in answers {
+        match listing(answer) {
+            Ok(listed) => items.extend(listed),
+            Err(error) => {
+                let error = Some(error.to_detail());
+                unreached.push(proto::UnreachedCoordinator { node_id, error });
+            }
+        }
+    }
+    // While an id moves, two coordinators may list it.
+    items.sort_by(|one, other| id(one).cmp(id(other)));
+    items.dedup_by(|one, other| id(one) == id(other));
+    Ok(Listed { items, unreached })
 }
 
 pub(crate) fn wait_max(context: &CallContext) -> Duration {
@@ -143,52 +178,28 @@ fn refused(key: CoordinatorKey<'_>, code: ErrorCode) -> Error {
 /// The code by which a coordinator says that another one has to be asked, or that it will be ready later.
 fn routing_refusal(response: &Response) -> Option<ErrorCode> {
     let code = match response {
-        Response::OffsetCommit(response) => response
-            .topics
-            .first()
-            .and_then(|topic| topic.partitions.first())
-            .map_or(0, |partition| partition.error_code),
-        Response::OffsetFetch(response) => {
-            response.groups.first().map_or(response.error_code, |group| group.error_code)
-        }
-        Response::JoinGroup(response) => response.error_code,
-        Response::SyncGroup(response) => response.error_code,
-        Response::Heartbeat(response) => response.error_code,
-        Response::LeaveGroup(response) => response.error_code,
-        Response::ConsumerGroupHeartbeat(response) => response.error_code,
-        Response::ConsumerGroupDescribe(response) => {
-            response.groups.first().map_or(0, |group| group.error_code)
-        }
-        Response::DescribeGroups(response) => {
-            response.groups.first().map_or(0, |group| group.error_code)
-        }
-        Response::DeleteGroups(response) => {
-            response.results.first().map_or(0, |result| result.error_code)
-        }
-        Response::OffsetDelete(response) => response.error_code,
-        Response::StreamsGroupDescribe(response) => {
-            response.groups.first().map_or(0, |group| group.error_code)
-        }
-        Response::ShareGroupHeartbeat(response) => response.error_code,
-        Response::ShareGroupDescribe(response) => {
-            response.groups.first().map_or(0, |group| group.error_code)
-        }
-        Response::DescribeShareGroupOffsets(response) => {
-            response.groups.first().map_or(0, |group| group.error_code)
-        }
-        Response::AlterShareGroupOffsets(response) => response.error_code,
-        Response::DeleteShareGroupOffsets(response) => response.error_code,
-        Response::InitProducerId(response) => response.error_code,
-        Response::EndTxn(response) => response.error_code,
-        Response::TxnOffsetCommit(response) => response
-            .topics
-            .first()
-            .and_then(|topic| topic.partitions.first())
-            .map_or(0, |partition| partition.error_code),
-        Response::DescribeTransactions(response) => {
-            response.transaction_states.first().map_or(0, |state| state.error_code)
-        }
-        _ => 0,
+        Response::OffsetCommit(it) => it.topics.first()?.partitions.first()?.error_code,
+        Response::OffsetFetch(it) => it.groups.first().map_or(it.error_code, |it| it.error_code),
+        Response::JoinGroup(it) => it.error_code,
+        Response::SyncGroup(it) => it.error_code,
+        Response::Heartbeat(it) => it.error_code,
+        Response::LeaveGroup(it) => it.error_code,
+        Response::ConsumerGroupHeartbeat(it) => it.error_code,
+        Response::ConsumerGroupDescribe(it) => it.groups.first()?.error_code,
+        Response::DescribeGroups(it) => it.groups.first()?.error_code,
+        Response::DeleteGroups(it) => it.results.first()?.error_code,
+        Response::OffsetDelete(it) => it.error_code,
+        Response::StreamsGroupDescribe(it) => it.groups.first()?.error_code,
+        Response::ShareGroupHeartbeat(it) => it.error_code,
+        Response::ShareGroupDescribe(it) => it.groups.first()?.error_code,
+        Response::DescribeShareGroupOffsets(it) => it.groups.first()?.error_code,
+        Response::AlterShareGroupOffsets(it) => it.error_code,
+        Response::DeleteShareGroupOffsets(it) => it.error_code,
+        Response::InitProducerId(it) => it.error_code,
+        Response::EndTxn(it) => it.error_code,
+        Response::TxnOffsetCommit(it) => it.topics.first()?.partitions.first()?.error_code,
+        Response::DescribeTransactions(it) => it.transaction_states.first()?.error_code,
+        _ => return None,
     };
     let code = ErrorCode::from_code(code)?;
     matches!(
@@ -216,22 +227,16 @@ pub(crate) fn error_of(code: i16, message: Option<&str>, what: &str) -> Option<E
     Some(Error::new(code, message))
 }
 
+pub(crate) fn check(code: i16, message: Option<&str>, what: &str) -> Result<(), Error> {
+    error_of(code, message, what).map_or(Ok(()), Err)
+}
+
 /// A coordinator answered with another message than was asked for.
 pub(crate) fn unexpected() -> Error {
     Error::new(
         ErrorCode::UnknownServerError,
         "the coordinator returned an unexpected response type",
     )
-    .outcome_unknown()
-}
-
-/// The coordinators that are missing from a list.
-pub(crate) fn unreached(errors: Vec<(NodeId, Error)>) -> Vec<proto::UnreachedCoordinator> {
-    let one = |(node_id, error): (NodeId, Error)| proto::UnreachedCoordinator {
-        node_id: node_id.0,
-        error: Some(error.to_detail()),
-    };
-    errors.into_iter().map(one).collect()
 }
 
 /// `group "name"` or `transactional id "name"`, with the beginning of a long name.

@@ -7,19 +7,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use thalweg_access::NamedTopic;
-use thalweg_metadata_core::Image;
+use thalweg_metadata_core::{Image, MIRROR_VERSION};
 use thalweg_mirror_core::problem::topics_in;
 use thalweg_proto::mirror::v1 as proto;
 use thalweg_proto::mirror::v1::mirror_change::Change;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::access::Operation::{Delete, Describe};
 use tonic::Response;
 
-use crate::admin::{CHANGE_TIME_MAX, audited, methods};
-use crate::convert;
+use crate::admin::{audited, methods};
+use crate::convert::{self, Call};
 use crate::rights::keep_visible;
 use crate::shared::Shared;
-use crate::throttle::Changing;
 
 const CREATED_MAX: usize = 1_000;
 
@@ -35,7 +34,7 @@ const HIDDEN_PROBLEM: &str = "a copier has a problem with a topic that your perm
 pub(crate) struct MirrorService(pub(crate) Arc<Shared>);
 
 methods! {
-    impl proto::mirror_server::Mirror => MirrorService;
+    impl proto::mirror_server::Mirror => MirrorService.0;
     describe_mirrors(DescribeMirrorsRequest) -> DescribeMirrorsResponse = describe;
     create_mirrors(CreateMirrorsRequest) -> CreateMirrorsResponse = create;
     alter_mirrors(AlterMirrorsRequest) -> AlterMirrorsResponse = alter;
@@ -45,19 +44,18 @@ methods! {
 }
 
 async fn describe(
-    shared: &Shared,
+    call: &Call,
     _: proto::DescribeMirrorsRequest,
-    context: &CallContext,
 ) -> Result<proto::DescribeMirrorsResponse, Error> {
     // A controller of an earlier release lacks the call, and `doctor` asks every cluster.
-    if !shared.feed.with_image(has_mirrors) {
+    if call.image().feature_level(MIRROR_VERSION) == 0 {
         return Ok(proto::DescribeMirrorsResponse { filtered: Some(false), ..Default::default() });
     }
-    let mut found = shared.controller_for(context, CHANGE_TIME_MAX).describe_mirrors().await?;
-    let rights = shared.rights(context)?;
+    let mut found = call.controller().describe_mirrors().await?;
+    let rights = call.rights()?;
     found.filtered =
         Some(keep_visible(&mut found.topics, |it| rights.allows(Describe.on_topic(&it.name))));
-    let image = shared.feed.image();
+    let image = call.image();
     let is_visible = |problem: &String| {
         let names = topics_in(problem, |name| image.topic(name).is_some());
         names.into_iter().all(|name| rights.allows(Describe.on_topic(name)))
@@ -73,12 +71,11 @@ async fn describe(
 }
 
 async fn create(
-    shared: &Shared,
+    call: &Call,
     request: proto::CreateMirrorsRequest,
-    context: &CallContext,
 ) -> Result<proto::CreateMirrorsResponse, Error> {
     convert::some_but_at_most("topics", request.topics.len(), CREATED_MAX)?;
-    let rights = shared.rights(context)?;
+    let rights = call.rights()?;
     for topic in &request.topics {
         rights.check_creation(&topic.name)?;
         if !topic.replaces_topic_id.is_empty() {
@@ -86,14 +83,13 @@ async fn create(
         }
     }
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
-    let named = names.iter().map(|name| NamedTopic::Name(name));
-    let changing = Changing::begin(shared.authorizer.meters(), context, named)?;
+    let changing = call.changing(names.iter().map(|name| NamedTopic::Name(name)))?;
     let replaces = request.topics.iter().any(|topic| !topic.replaces_topic_id.is_empty());
     let action = if replaces { "recopy-mirror" } else { "create-mirror" };
-    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    let call = async move { Ok(Response::new(controller.create_mirrors(request).await?)) };
-    let answer = audited(shared, context, action, names.join(", "), call).await?;
-    shared.see(answer.index, context.deadline).await;
+    let controller = call.controller();
+    let work = async move { Ok(Response::new(controller.create_mirrors(request).await?)) };
+    let answer = audited(call, action, names.join(", "), work).await?;
+    call.see(answer.index).await;
     changing.finish();
     let created = |(name, result)| proto::CreatedMirror { name, error: convert::detail(result) };
     Ok(proto::CreateMirrorsResponse {
@@ -102,44 +98,40 @@ async fn create(
 }
 
 async fn alter(
-    shared: &Shared,
+    call: &Call,
     request: proto::AlterMirrorsRequest,
-    context: &CallContext,
 ) -> Result<proto::AlterMirrorsResponse, Error> {
     convert::some_but_at_most("changes", request.changes.len() + request.owners.len(), ITEMS_MAX)?;
-    let detail = shared.feed.with_image(|image| in_words(image, &request));
-    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    let call = async move { Ok(Response::new(controller.alter_mirrors(request).await?)) };
-    let index = audited(shared, context, "alter-mirror", detail, call).await?;
-    shared.see(index, context.deadline).await;
+    let detail = call.shared.feed.with_image(|image| in_words(image, &request));
+    let controller = call.controller();
+    let work = async move { Ok(Response::new(controller.alter_mirrors(request).await?)) };
+    let index = audited(call, "alter-mirror", detail, work).await?;
+    call.see(index).await;
     Ok(proto::AlterMirrorsResponse {})
 }
 
 async fn report(
-    shared: &Shared,
+    call: &Call,
     request: proto::ReportProgressRequest,
-    context: &CallContext,
 ) -> Result<proto::ReportProgressResponse, Error> {
     if request.topics.len() > ITEMS_MAX || request.problems.len() > PROBLEMS_MAX {
         let message =
             format!("a report has at most {ITEMS_MAX} topics and {PROBLEMS_MAX} problems");
         return Err(Error::invalid_request(message).not_applied());
     }
-    shared.controller_for(context, CHANGE_TIME_MAX).report_mirrors(request).await
-}
-
-fn has_mirrors(image: &Image) -> bool {
-    image.feature_level(thalweg_metadata_core::MIRROR_VERSION) > 0
+    call.controller().report_mirrors(request).await
 }
 
 /// For the audit log, such as `force: orders, payments`.
 fn in_words(image: &Image, request: &proto::AlterMirrorsRequest) -> String {
+    let spoken =
+        |name: &str, prefix: &str| name.trim_start_matches(prefix).to_lowercase().replace('_', " ");
     let mut topics = BTreeMap::<String, Vec<String>>::new();
     for asked in &request.changes {
         let what = match &asked.change {
             Some(Change::Step(step)) => {
                 let step = proto::Step::try_from(*step).unwrap_or_default();
-                step.as_str_name().trim_start_matches("STEP_").to_lowercase().replace('_', " ")
+                spoken(step.as_str_name(), "STEP_")
             }
             Some(Change::Demote(source)) => format!("demote to cluster {}", source.cluster_id),
             Some(Change::Halt(_)) => "halt".to_owned(),
@@ -155,12 +147,7 @@ fn in_words(image: &Image, request: &proto::AlterMirrorsRequest) -> String {
     for it in &request.owners {
         let side =
             if it.owner() == proto::Owner::Here { "owned here" } else { "owned by the source" };
-        let kind = it
-            .kind()
-            .as_str_name()
-            .trim_start_matches("OWNED_KIND_")
-            .to_lowercase()
-            .replace('_', " ");
+        let kind = spoken(it.kind().as_str_name(), "OWNED_KIND_");
         let words =
             [kind.as_str(), &it.group_id, &it.topic].into_iter().filter(|it| !it.is_empty());
         topics.entry(side.to_owned()).or_default().push(Vec::from_iter(words).join(" "));

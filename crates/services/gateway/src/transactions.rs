@@ -19,9 +19,7 @@ use crate::shared::Shared;
 
 /// Validates a transactional id.
 pub(crate) fn transactional_id(id: &str) -> Result<&str, Error> {
-    if id.is_empty() {
-        return Err(Error::invalid_request("transactional_id must not be empty"));
-    }
+    convert::ensure(!id.is_empty(), "transactional_id must not be empty")?;
     convert::at_most(
         "the size of transactional_id in bytes",
         id.len(),

@@ -1,41 +1,34 @@
 //! Admin calls for the controller's planner of moves.
 
 use thalweg_proto::admin::v1 as proto;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 
-use super::changes::CHANGE_TIME_MAX;
 use super::cluster::{self, BROKERS_MAX, MOVES_MAX};
-use crate::convert;
-use crate::shared::Shared;
+use crate::convert::{self, Call};
 
 /// The largest throttle. A broker's configs hold signed numbers.
 const THROTTLE_MAX: u64 = i64::MAX as u64;
 
 pub(super) async fn check_reassignment(
-    shared: &Shared,
+    call: &Call,
     request: proto::CheckReassignmentRequest,
-    context: &CallContext,
 ) -> Result<proto::CheckReassignmentResponse, Error> {
     let (partitions, moves) = cluster::moves(request.reassignments)?;
-    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    let answer = controller.check_moves(moves).await.map_err(explain_old_controller)?;
+    let answer = call.controller().check_moves(moves).await.map_err(explain_old_controller)?;
     Ok(proto::CheckReassignmentResponse { results: cluster::results(partitions, answer.items) })
 }
 
 pub(super) async fn describe(
-    shared: &Shared,
+    call: &Call,
     request: proto::DescribeBalanceRequest,
-    context: &CallContext,
 ) -> Result<proto::DescribeBalanceResponse, Error> {
-    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    controller.describe_balance(request).await.map_err(explain_old_controller)
+    call.controller().describe_balance(request).await.map_err(explain_old_controller)
 }
 
 pub(super) async fn rebalance(
-    shared: &Shared,
+    call: &Call,
     request: proto::RebalanceRequest,
-    context: &CallContext,
 ) -> Result<proto::RebalanceResponse, Error> {
     convert::at_most("moves_max", request.moves_max, MOVES_MAX)?;
     convert::at_most("at_once", request.at_once, MOVES_MAX)?;
@@ -47,26 +40,21 @@ pub(super) async fn rebalance(
     if request.cancel && request != only_cancel {
         return Err(Error::invalid_request("with cancel, no other field may be set").not_applied());
     }
-    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    let index =
-        controller.rebalance(&context.caller, request).await.map_err(explain_old_controller)?;
-    shared.see(index, context.deadline).await;
+    let index = call.controller().rebalance(&call.context.caller, request).await;
+    call.see(index.map_err(explain_old_controller)?).await;
     Ok(proto::RebalanceResponse {})
 }
 
 pub(super) async fn decommission(
-    shared: &Shared,
+    call: &Call,
     request: proto::DecommissionRequest,
-    context: &CallContext,
 ) -> Result<proto::DecommissionResponse, Error> {
     convert::some_but_at_most("node_ids", request.node_ids.len(), BROKERS_MAX)?;
     if request.node_ids.iter().any(|id| *id < 1) {
         return Err(Error::invalid_request("each of node_ids must be at least 1").not_applied());
     }
-    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    let index =
-        controller.decommission(&context.caller, request).await.map_err(explain_old_controller)?;
-    shared.see(index, context.deadline).await;
+    let index = call.controller().decommission(&call.context.caller, request).await;
+    call.see(index.map_err(explain_old_controller)?).await;
     Ok(proto::DecommissionResponse {})
 }
 

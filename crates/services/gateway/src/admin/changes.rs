@@ -1,38 +1,27 @@
 //! Admin calls that change the cluster. Each is validated, sent to the controller, and answered once this node has seen the change.
 
-use std::time::Duration;
-
 use thalweg_access::{NamedTopic, Rights};
 use thalweg_controller_client::{Created, NewPartitions, NewTopic, TopicSelector};
 use thalweg_metadata_core::Image;
 use thalweg_proto::admin::v1 as proto;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::access::Operation::{Alter, Delete};
 use thalweg_types::{NodeId, PartitionIndex, TopicId};
 
 use super::{TOPICS_MAX, trash};
-use crate::convert;
+use crate::convert::{self, Call};
 use crate::rights::Refused;
-use crate::shared::Shared;
-use crate::throttle::Changing;
-
-/// Longest time a change may take.
-pub(crate) const CHANGE_TIME_MAX: Duration = Duration::from_secs(30);
-
-/// Timeout for describing the quorum. It is short because the rest of the response does not depend on the result.
-const QUESTION_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Partitions of one topic.
 const PARTITIONS_MAX: u32 = 10_000;
 
 pub(super) async fn create_topics(
-    shared: &Shared,
+    call: &Call,
     request: proto::CreateTopicsRequest,
-    context: &CallContext,
 ) -> Result<proto::CreateTopicsResponse, Error> {
     convert::some_but_at_most("topics", request.topics.len(), TOPICS_MAX)?;
     let mut topics = request.topics.into_iter().map(new_topic).collect::<Result<Vec<_>, _>>()?;
-    let rights = shared.rights(context)?;
+    let rights = call.rights()?;
     let refused = Refused::take(
         &mut topics,
         |topic| rights.check_creation(&topic.name),
@@ -41,23 +30,21 @@ pub(super) async fn create_topics(
     if topics.is_empty() {
         return Ok(proto::CreateTopicsResponse { topics: refused.among([]) });
     }
-    let named = topics.iter().map(|topic| NamedTopic::Name(&topic.name));
-    let changing = Changing::begin(shared.authorizer.meters(), context, named)?;
+    let changing = call.changing(topics.iter().map(|topic| NamedTopic::Name(&topic.name)))?;
     let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
-    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    let answer = controller.create_topics(topics, request.validate_only).await?;
-    shared.see(answer.index, context.deadline).await;
+    let answer = call.controller().create_topics(topics, request.validate_only).await?;
+    call.see(answer.index).await;
     changing.finish();
     let mut topics: Vec<_> =
         names.into_iter().zip(answer.items).map(|(name, result)| created(name, result)).collect();
     let ask_broker = async {
         for topic in topics.iter_mut().filter(|topic| topic.error.is_none()) {
-            let failure = shared.broker.hosting_failure(&topic.name, answer.index).await;
+            let failure = call.shared.broker.hosting_failure(&topic.name, answer.index).await;
             topic.error = failure.map(|error| error.to_detail());
         }
     };
     // The topics exist: a broker that is slow to make them must not turn that into a timeout.
-    let _ = tokio::time::timeout(context.deadline.remaining() / 2, ask_broker).await;
+    let _ = tokio::time::timeout(call.context.deadline.remaining() / 2, ask_broker).await;
     Ok(proto::CreateTopicsResponse { topics: refused.among(topics) })
 }
 
@@ -77,27 +64,23 @@ fn created(name: String, result: Result<Created, Error>) -> proto::CreatedTopic 
 }
 
 pub(super) async fn delete_topics(
-    shared: &Shared,
+    call: &Call,
     request: proto::DeleteTopicsRequest,
-    context: &CallContext,
 ) -> Result<proto::DeleteTopicsResponse, Error> {
     let count = request.names.len() + request.topic_ids.len();
     convert::some_but_at_most("names and topic_ids", count, TOPICS_MAX)?;
     let ids = request.topic_ids.iter().map(|text| convert::topic_id(text));
     let (mut names, mut ids) = (request.names, ids.collect::<Result<Vec<_>, _>>()?);
-    let refused =
-        take_undeletable(&shared.feed.image(), shared.rights(context)?, &mut names, &mut ids);
+    let refused = take_undeletable(&call.image(), call.rights()?, &mut names, &mut ids);
     let named = names.iter().map(|name| NamedTopic::Name(name));
-    let named = named.chain(ids.iter().copied().map(NamedTopic::Id));
-    let changing = Changing::begin(shared.authorizer.meters(), context, named)?;
+    let changing = call.changing(named.chain(ids.iter().copied().map(NamedTopic::Id)))?;
     let by_id = ids.into_iter().map(TopicSelector::Id);
     let topics: Vec<_> = names.into_iter().map(TopicSelector::Name).chain(by_id).collect();
     if topics.is_empty() {
         return Ok(proto::DeleteTopicsResponse { topics: refused.among([]) });
     }
-    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    let answer = controller.remove_topics(topics.clone(), request.now).await?;
-    shared.see(answer.index, context.deadline).await;
+    let answer = call.controller().remove_topics(topics.clone(), request.now).await?;
+    call.see(answer.index).await;
     changing.finish();
     let topics = topics.into_iter().zip(answer.items).map(|(asked, result)| {
         let (name, id) = match (&result, asked) {
@@ -134,46 +117,28 @@ fn take_undeletable(
 }
 
 pub(super) async fn create_partitions(
-    shared: &Shared,
+    call: &Call,
     request: proto::CreatePartitionsRequest,
-    context: &CallContext,
 ) -> Result<proto::CreatePartitionsResponse, Error> {
     convert::some_but_at_most("topics", request.topics.len(), TOPICS_MAX)?;
     let mut topics = request.topics.into_iter().map(growth).collect::<Result<Vec<_>, _>>()?;
-    let rights = shared.rights(context)?;
+    let rights = call.rights()?;
+    let grown = |topic, result| proto::CreatedPartitions { topic, error: convert::detail(result) };
     let refused = Refused::take(
         &mut topics,
         |growth| rights.check(Alter.on_topic(&growth.topic)),
-        |growth, error| proto::CreatedPartitions {
-            topic: growth.topic.clone(),
-            error: Some(error.to_detail()),
-        },
+        |growth, error| grown(growth.topic.clone(), Err(error)),
     );
     if topics.is_empty() {
         return Ok(proto::CreatePartitionsResponse { topics: refused.among([]) });
     }
     let names: Vec<_> = topics.iter().map(|growth| growth.topic.clone()).collect();
-    let named = names.iter().map(|name| NamedTopic::Name(name));
-    let changing = Changing::begin(shared.authorizer.meters(), context, named)?;
-    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    let answer = controller.create_partitions(topics, request.validate_only).await?;
-    shared.see(answer.index, context.deadline).await;
+    let changing = call.changing(names.iter().map(|name| NamedTopic::Name(name)))?;
+    let answer = call.controller().create_partitions(topics, request.validate_only).await?;
+    call.see(answer.index).await;
     changing.finish();
-    let grown =
-        |(topic, result)| proto::CreatedPartitions { topic, error: convert::detail(result) };
-    let topics = names.into_iter().zip(answer.items).map(grown);
+    let topics = names.into_iter().zip(answer.items).map(|(topic, result)| grown(topic, result));
     Ok(proto::CreatePartitionsResponse { topics: refused.among(topics) })
-}
-
-/// Who leads the quorum; `None` if that cannot be learnt now.
-pub(super) async fn active_controller(shared: &Shared, context: &CallContext) -> Option<u64> {
-    match shared.controller_for(context, QUESTION_TIME_MAX).describe_quorum().await {
-        Ok(quorum) => quorum.leader_id,
-        Err(error) => {
-            tracing::debug!(%error, "failed to describe the controller quorum");
-            None
-        }
-    }
 }
 
 fn new_topic(topic: proto::NewTopic) -> Result<NewTopic, Error> {

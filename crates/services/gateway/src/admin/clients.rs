@@ -3,21 +3,19 @@
 use std::time::Duration;
 
 use thalweg_proto::admin::v1 as proto;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 
-use crate::convert;
-use crate::shared::Shared;
+use crate::convert::{self, Call};
 
 const CONNECTIONS_MAX: u32 = 10_000;
 const TEXT_BYTES_MAX: usize = 256;
 const CALL_TIME_MAX: Duration = Duration::from_secs(10);
 
 pub(super) async fn list(
-    shared: &Shared,
+    call: &Call,
     request: proto::ListClientsRequest,
-    context: &CallContext,
 ) -> Result<proto::ListClientsResponse, Error> {
     convert::at_most("max_connections", request.max_connections, CONNECTIONS_MAX)?;
     convert::at_most("the length of contains", request.contains.len(), TEXT_BYTES_MAX)?;
-    shared.controller_for(context, CALL_TIME_MAX).list_clients(request).await
+    call.controller_within(CALL_TIME_MAX).list_clients(request).await
 }

@@ -6,12 +6,10 @@ use std::time::Duration;
 use thalweg_metadata_core::{PartitionReference, Reassign};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
-use thalweg_rpc::{CallContext, Error};
-use thalweg_types::{LogIndex, NodeId, PartitionIndex, Uuid};
+use thalweg_rpc::Error;
+use thalweg_types::{LogIndex, NodeId, Uuid};
 
-use super::changes::CHANGE_TIME_MAX;
-use crate::convert;
-use crate::shared::Shared;
+use crate::convert::{self, Call};
 
 /// Partitions of one call.
 const PARTITIONS_MAX: usize = 10_000;
@@ -28,11 +26,10 @@ const VOTER_TIME_MAX: Duration = Duration::from_secs(120);
 // ---- Quorum ---------------------------------------------------------------------------------------------------------------------
 
 pub(super) async fn describe_quorum(
-    shared: &Shared,
+    call: &Call,
     _: proto::DescribeQuorumRequest,
-    context: &CallContext,
 ) -> Result<proto::DescribeQuorumResponse, Error> {
-    let quorum = shared.controller_for(context, CHANGE_TIME_MAX).describe_quorum().await?;
+    let quorum = call.controller().describe_quorum().await?;
     let last_index = quorum.last_index;
     let member = |member: controller::QuorumMember| proto::QuorumMember {
         controller_id: member.node_id,
@@ -56,37 +53,32 @@ pub(super) async fn describe_quorum(
 }
 
 pub(super) async fn add_voter(
-    shared: &Shared,
+    call: &Call,
     request: proto::AddVoterRequest,
-    context: &CallContext,
 ) -> Result<proto::AddVoterResponse, Error> {
     let proto::AddVoterRequest { controller_id, endpoint } = request;
-    if controller_id == 0 {
-        return Err(Error::invalid_request("controller_id must be at least 1").not_applied());
-    }
-    shared.controller_for(context, VOTER_TIME_MAX).add_voter(controller_id, endpoint).await?;
+    convert::ensure(controller_id != 0, "controller_id must be at least 1")?;
+    call.controller_within(VOTER_TIME_MAX).add_voter(controller_id, endpoint).await?;
     Ok(proto::AddVoterResponse {})
 }
 
 pub(super) async fn remove_voter(
-    shared: &Shared,
+    call: &Call,
     request: proto::RemoveVoterRequest,
-    context: &CallContext,
 ) -> Result<proto::RemoveVoterResponse, Error> {
-    shared.controller_for(context, CHANGE_TIME_MAX).remove_voter(request.controller_id).await?;
+    call.controller().remove_voter(request.controller_id).await?;
     Ok(proto::RemoveVoterResponse {})
 }
 
 // ---- Replicas -------------------------------------------------------------------------------------------------------------------
 
 pub(super) async fn reassign(
-    shared: &Shared,
+    call: &Call,
     request: proto::ReassignRequest,
-    context: &CallContext,
 ) -> Result<proto::ReassignResponse, Error> {
     let (partitions, moves) = moves(request.reassignments)?;
-    let answer = shared.controller_for(context, CHANGE_TIME_MAX).reassign(moves).await?;
-    shared.see(answer.index, context.deadline).await;
+    let answer = call.controller().reassign(moves).await?;
+    call.see(answer.index).await;
     Ok(proto::ReassignResponse { results: results(partitions, answer.items) })
 }
 
@@ -95,19 +87,13 @@ pub(super) fn moves(
     reassignments: Vec<proto::Reassignment>,
 ) -> Result<(Vec<proto::TopicPartition>, Vec<Reassign>), Error> {
     convert::some_but_at_most("reassignments", reassignments.len(), PARTITIONS_MAX)?;
-    let mut partitions = Vec::with_capacity(reassignments.len());
-    let mut moves = Vec::with_capacity(reassignments.len());
-    for reassignment in reassignments {
-        let partition = named(reassignment.partition)?;
-        let replicas: Vec<_> = reassignment.replicas.into_iter().map(NodeId).collect();
-        moves.push(Reassign {
-            topic: partition.topic.clone(),
-            partition: PartitionIndex(partition.partition),
-            target: (!replicas.is_empty()).then_some(replicas),
-        });
-        partitions.push(partition);
-    }
-    Ok((partitions, moves))
+    let checked = reassignments.into_iter().map(|proto::Reassignment { partition, replicas }| {
+        let named = partition.ok_or_else(|| Error::invalid_request("partition is required"))?;
+        let PartitionReference { topic, partition } = reference(named.clone())?;
+        let target = (!replicas.is_empty()).then(|| replicas.into_iter().map(NodeId).collect());
+        Ok((named, Reassign { topic, partition, target }))
+    });
+    checked.collect()
 }
 
 pub(super) fn results(
@@ -122,19 +108,15 @@ pub(super) fn results(
 }
 
 pub(super) async fn list_reassignments(
-    shared: &Shared,
+    call: &Call,
     request: proto::ListReassignmentsRequest,
-    _: &CallContext,
 ) -> Result<proto::ListReassignmentsResponse, Error> {
-    let image = shared.feed.image();
+    let image = call.image();
     convert::at_most("the number of partitions", request.partitions.len(), PARTITIONS_MAX)?;
-    let wanted = request.partitions.into_iter().map(|partition| {
-        named(Some(partition))
-            .map(|partition| (partition.topic, PartitionIndex(partition.partition)))
-    });
-    let wanted = wanted.collect::<Result<BTreeSet<_>, _>>()?;
-    let ongoing = image.reassignments().filter(|ongoing| {
-        wanted.is_empty() || wanted.contains(&(ongoing.topic.to_string(), ongoing.partition))
+    let wanted = BTreeSet::from_iter(references(request.partitions)?);
+    let ongoing = image.reassignments().filter(|it| {
+        let reference = PartitionReference { topic: it.topic.to_string(), partition: it.partition };
+        wanted.is_empty() || wanted.contains(&reference)
     });
     let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
     let ongoing = ongoing.map(|ongoing| {
@@ -155,13 +137,12 @@ pub(super) async fn list_reassignments(
 }
 
 pub(super) async fn plan_reassignment(
-    shared: &Shared,
+    call: &Call,
     request: proto::PlanReassignmentRequest,
-    context: &CallContext,
 ) -> Result<proto::PlanReassignmentResponse, Error> {
     convert::at_most("the number of leaving brokers", request.leaving.len(), BROKERS_MAX)?;
     let moves_max = convert::at_most("moves_max", request.moves_max, MOVES_MAX)?;
-    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
+    let controller = call.controller();
     let answer = controller.plan_moves(request.leaving.into_iter().map(NodeId), moves_max).await?;
     let planned = |step: controller::Move| proto::Reassignment {
         partition: Some(proto::TopicPartition { topic: step.topic, partition: step.partition }),
@@ -179,16 +160,14 @@ pub(super) async fn plan_reassignment(
 }
 
 pub(super) async fn elect_preferred_leaders(
-    shared: &Shared,
+    call: &Call,
     request: proto::ElectPreferredLeadersRequest,
-    context: &CallContext,
 ) -> Result<proto::ElectPreferredLeadersResponse, Error> {
     convert::at_most("the number of partitions", request.partitions.len(), PARTITIONS_MAX)?;
     let partitions = references(request.partitions)?;
     let wanted = (!partitions.is_empty()).then_some(&partitions[..]);
-    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    let answer = controller.call_preferred_election(wanted).await?;
-    shared.see(LogIndex(answer.index), context.deadline).await;
+    let answer = call.controller().call_preferred_election(wanted).await?;
+    call.see(LogIndex(answer.index)).await;
     let result = |elected: controller::ElectedLeader| proto::PartitionResult {
         partition: elected.partition.map(public_name),
         error: elected.error,
@@ -200,10 +179,6 @@ pub(super) async fn elect_preferred_leaders(
 pub(super) fn references(
     partitions: Vec<proto::TopicPartition>,
 ) -> Result<Vec<PartitionReference>, Error> {
-    let reference = |partition| {
-        let proto::TopicPartition { topic, partition } = named(Some(partition))?;
-        Ok(PartitionReference { topic, partition: PartitionIndex(partition) })
-    };
     partitions.into_iter().map(reference).collect()
 }
 
@@ -211,36 +186,28 @@ pub(super) fn public_name(name: controller::PartitionName) -> proto::TopicPartit
     proto::TopicPartition { topic: name.topic, partition: name.partition }
 }
 
-/// Checks that the partition is given, and that its topic name and index are valid.
-fn named(partition: Option<proto::TopicPartition>) -> Result<proto::TopicPartition, Error> {
-    let partition =
-        partition.ok_or_else(|| Error::invalid_request("partition is required").not_applied())?;
-    convert::topic_name(&partition.topic)?;
-    convert::partition(partition.partition)?;
-    Ok(partition)
+/// Checks that the topic name and the index are valid.
+fn reference(named: proto::TopicPartition) -> Result<PartitionReference, Error> {
+    let partition = convert::named_partition(&named.topic, named.partition)?.partition;
+    Ok(PartitionReference { topic: named.topic, partition })
 }
 
 // ---- Nodes ----------------------------------------------------------------------------------------------------------------------
 
 pub(super) async fn shut_down_broker(
-    shared: &Shared,
+    call: &Call,
     request: proto::ShutDownBrokerRequest,
-    context: &CallContext,
 ) -> Result<proto::ShutDownBrokerResponse, Error> {
-    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    let epoch = controller.request_shutdown(&context.caller, NodeId(request.node_id)).await?;
+    let controller = call.controller();
+    let epoch = controller.request_shutdown(&call.context.caller, NodeId(request.node_id)).await?;
     Ok(proto::ShutDownBrokerResponse { broker_epoch: epoch.0 })
 }
 
 pub(super) async fn unregister_broker(
-    shared: &Shared,
+    call: &Call,
     request: proto::UnregisterBrokerRequest,
-    context: &CallContext,
 ) -> Result<proto::UnregisterBrokerResponse, Error> {
-    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    let index = controller
-        .unregister_node(&context.caller, NodeId(request.node_id), request.disk_gone)
-        .await?;
-    shared.see(index, context.deadline).await;
+    let (caller, node) = (&call.context.caller, NodeId(request.node_id));
+    call.see(call.controller().unregister_node(caller, node, request.disk_gone).await?).await;
     Ok(proto::UnregisterBrokerResponse {})
 }

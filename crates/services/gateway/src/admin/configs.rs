@@ -5,14 +5,12 @@ use thalweg_controller_client::{Alteration, ConfigEdit};
 use thalweg_metadata_core::ConfigTarget;
 use thalweg_metadata_core::config::{Entry, Kind, Source, SourcedValue};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::NodeId;
 use thalweg_types::access::Operation::{self, AlterConfigs, DescribeConfigs};
 
-use super::changes::CHANGE_TIME_MAX;
 use super::losses::{self, Refusal};
-use crate::convert;
-use crate::shared::Shared;
+use crate::convert::{self, Call};
 
 /// Resources in one call, and changes of each.
 const ITEMS_MAX: usize = 1_000;
@@ -20,16 +18,15 @@ const ITEMS_MAX: usize = 1_000;
 type Wanted = Result<Alteration, Refusal>;
 
 pub(super) async fn describe(
-    shared: &Shared,
+    call: &Call,
     request: proto::DescribeConfigsRequest,
-    context: &CallContext,
 ) -> Result<proto::DescribeConfigsResponse, Error> {
     convert::some_but_at_most("resources", request.resources.len(), ITEMS_MAX)?;
-    let rights = shared.rights(context)?;
+    let rights = call.rights()?;
     let mut resources = Vec::with_capacity(request.resources.len());
     for resource in request.resources {
         let entries = match allowed_target(rights, DescribeConfigs, Some(&resource)) {
-            Ok(target) => shared.broker.describe_configs(target).await,
+            Ok(target) => call.shared.broker.describe_configs(target).await,
             Err(error) => Err(error),
         };
         let (configs, error) = match entries {
@@ -42,12 +39,11 @@ pub(super) async fn describe(
 }
 
 pub(super) async fn alter(
-    shared: &Shared,
+    call: &Call,
     request: proto::AlterConfigsRequest,
-    context: &CallContext,
 ) -> Result<proto::AlterConfigsResponse, Error> {
     convert::some_but_at_most("alterations", request.alterations.len(), ITEMS_MAX)?;
-    let rights = shared.rights(context)?;
+    let rights = call.rights()?;
     let (resources, mut wanted): (Vec<_>, Vec<Wanted>) = request
         .alterations
         .into_iter()
@@ -55,20 +51,18 @@ pub(super) async fn alter(
         .unzip();
     if !request.accept_data_loss && wanted.iter().flatten().any(losses::may_remove_records) {
         // An invalid change gets its own error, and the count starts from the controller's metadata.
-        let valid = ask(shared, &wanted, true, context).await?;
+        let valid = ask(call, &wanted, true).await?;
         refuse(&mut wanted, valid);
-        let harmless =
-            losses::check(shared, rights, &Vec::from_iter(wanted.iter().flatten())).await;
+        let harmless = losses::check(call, rights, &Vec::from_iter(wanted.iter().flatten())).await;
         refuse(&mut wanted, harmless);
     }
-    let answers = ask(shared, &wanted, request.validate_only, context).await?;
+    let answers = ask(call, &wanted, request.validate_only).await?;
     refuse(&mut wanted, answers);
     let altered = resources.into_iter().zip(wanted).map(|(resource, one)| {
-        let refusal = one.err();
-        let data_loss = refusal.as_ref().and_then(|it| it.data_loss);
+        let data_loss = one.as_ref().err().and_then(|it| it.data_loss);
         proto::AlteredResource {
             resource,
-            error: refusal.map(|it| it.error.to_detail()),
+            error: one.err().map(|it| it.error.to_detail()),
             data_loss,
         }
     });
@@ -86,19 +80,17 @@ fn refuse(wanted: &mut [Wanted], results: Vec<Result<(), impl Into<Refusal>>>) {
 
 /// Sends the changes that are not refused to the controller, and waits until they are in force on this node.
 async fn ask(
-    shared: &Shared,
+    call: &Call,
     wanted: &[Wanted],
     validate_only: bool,
-    context: &CallContext,
 ) -> Result<Vec<Result<(), Error>>, Error> {
     let alterations = Vec::from_iter(wanted.iter().flatten().cloned());
     if alterations.is_empty() {
         return Ok(Vec::new());
     }
-    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    let answer = controller.alter_configs(alterations, validate_only).await?;
-    shared.see(answer.index, context.deadline).await;
-    shared.broker.served(answer.index).await;
+    let answer = call.controller().alter_configs(alterations, validate_only).await?;
+    call.see(answer.index).await;
+    call.shared.broker.served(answer.index).await;
     Ok(answer.items)
 }
 

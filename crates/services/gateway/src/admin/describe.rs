@@ -2,22 +2,23 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use thalweg_access::Rights;
 use thalweg_metadata_core::{ConfigResource, Image, Node, NodeRole, Partition, Topic};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::access::Operation::{Describe, DescribeConfigs};
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex, RemoteLog, TopicIdPartition};
 
 use super::TOPICS_MAX;
-use super::changes::active_controller;
-use crate::convert;
+use super::page::Page;
+use crate::convert::{self, Call};
 use crate::rights::keep_visible;
-use crate::shared::{Shared, unknown_topic};
+use crate::shared::unknown_topic;
 
-const PAGE_SIZE_DEFAULT: u32 = 1_000;
-const PAGE_SIZE_MAX: u32 = 10_000;
+/// Timeout for describing the quorum. It is short because the rest of the response does not depend on the result.
+const QUESTION_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The numbers of leaders, replicas and out-of-sync replicas on one node.
 #[derive(Debug, Clone, Copy, Default)]
@@ -27,65 +28,51 @@ pub(crate) struct Shares {
     out_of_sync: u32,
 }
 
-/// The page token is the last topic of the previous page.
 pub(super) async fn list_topics(
-    shared: &Shared,
+    call: &Call,
     request: proto::ListTopicsRequest,
-    context: &CallContext,
 ) -> Result<proto::ListTopicsResponse, Error> {
-    let (image, rights) = (&shared.feed.image(), shared.rights(context)?);
-    let page_size = match convert::at_most("page_size", request.page_size, PAGE_SIZE_MAX)? {
-        0 => PAGE_SIZE_DEFAULT,
-        size => size,
-    };
+    let (image, rights) = (&call.image(), call.rights()?);
+    let page = Page::new(request.page_size, request.page_token)?;
     let mut all = Vec::from_iter(image.topics());
     all.retain(|topic| request.include_internal || !image.is_internal_topic(&topic.name));
     let filtered = keep_visible(&mut all, |it| rights.allows(Describe.on_topic(it.name.as_str())));
-    let mut rest =
-        all.into_iter().skip_while(|topic| topic.name.as_str() <= request.page_token.as_str());
-    let topics: Vec<_> =
-        rest.by_ref().take(page_size as usize).map(|topic| listing(image, topic)).collect();
-    let next_page_token = match (rest.next(), topics.last()) {
-        (Some(_), Some(last)) => last.name.clone(),
-        _ => String::new(),
-    };
+    let (topics, next_page_token) = page.cut(all, |topic| topic.name.as_str());
+    let topics = topics.into_iter().map(|topic| listing(image, topic)).collect();
     Ok(proto::ListTopicsResponse { topics, next_page_token, filtered: Some(filtered) })
 }
 
 pub(super) async fn describe_topics(
-    shared: &Shared,
+    call: &Call,
     request: proto::DescribeTopicsRequest,
-    context: &CallContext,
 ) -> Result<proto::DescribeTopicsResponse, Error> {
-    let (image, rights) = (&shared.feed.image(), shared.rights(context)?);
+    let (image, rights) = (&call.image(), call.rights()?);
     let count = request.names.len() + request.topic_ids.len();
     convert::some_but_at_most("names and topic_ids", count, TOPICS_MAX)?;
-    let by_name = request.names.iter().map(|name| match topic_by_name(image, rights, name) {
+    let described = |name: &str, id: &str, found: Result<&Arc<Topic>, Error>| match found {
         Ok(topic) => description(image, rights, topic),
         Err(error) => proto::TopicDescription {
-            name: name.clone(),
+            name: name.to_owned(),
+            topic_id: id.to_owned(),
             error: Some(error.to_detail()),
             ..Default::default()
         },
-    });
-    let by_id = request.topic_ids.iter().map(|id| match topic_by_id(image, rights, id) {
-        Ok(topic) => description(image, rights, topic),
-        Err(error) => proto::TopicDescription {
-            topic_id: id.clone(),
-            error: Some(error.to_detail()),
-            ..Default::default()
-        },
-    });
+    };
+    let by_name =
+        request.names.iter().map(|it| described(it, "", topic_by_name(image, rights, it)));
+    let by_id =
+        request.topic_ids.iter().map(|it| described("", it, topic_by_id(image, rights, it)));
     Ok(proto::DescribeTopicsResponse { topics: by_name.chain(by_id).collect() })
 }
 
 pub(super) async fn describe_cluster(
-    shared: &Shared,
+    call: &Call,
     _: proto::DescribeClusterRequest,
-    context: &CallContext,
 ) -> Result<proto::DescribeClusterResponse, Error> {
-    let controller_id = active_controller(shared, context).await;
-    let image = &shared.feed.image();
+    let quorum = call.controller_within(QUESTION_TIME_MAX).describe_quorum().await;
+    let quorum = quorum
+        .inspect_err(|error| tracing::debug!(%error, "failed to describe the controller quorum"));
+    let image = &call.image();
     let (health, shares) = count_partitions(image);
     let share = |node: &Node| shares.get(&node.id).copied().unwrap_or_default();
     let nodes = image
@@ -94,7 +81,7 @@ pub(super) async fn describe_cluster(
         .collect();
     Ok(proto::DescribeClusterResponse {
         cluster_id: image.cluster_id().map(|id| id.to_string()).unwrap_or_default(),
-        controller_id,
+        controller_id: quorum.ok().and_then(|quorum| quorum.leader_id),
         nodes,
         metadata_index: image.position().index.0,
         partitions: Some(health),

@@ -5,41 +5,38 @@ use thalweg_access::Rights;
 use thalweg_metadata_core::{Departed, Image, NodeRole};
 use thalweg_proto::admin::v1::{self as proto, Remainder};
 use thalweg_proto::internal::broker::v1::{EraseBackupsRequest, EraseReplicasRequest};
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Describe;
 use thalweg_types::{BackupStage, TopicName};
 use tonic::Response;
 
 use super::backups::{audited, backup_broker};
+use crate::convert::Call;
 use crate::rights::keep_visible;
-use crate::shared::Shared;
 
 pub(super) async fn erase(
-    shared: &Shared,
+    call: &Call,
     request: proto::EraseDeletedRequest,
-    context: &CallContext,
 ) -> Result<proto::EraseDeletedResponse, Error> {
-    let image = shared.feed.image();
+    let image = call.image();
     let stored = || image.backups().filter(|it| matches!(it.stage, BackupStage::Stored { .. }));
     let mut response = proto::EraseDeletedResponse {
         backup_count: stored().count() as u64,
         oldest_began_ms: stored().next().map_or(0, |it| it.began_at.0),
-        remainders: out_of_reach(&image, shared.rights(context)?),
+        remainders: out_of_reach(&image, call.rights()?),
     };
     if !request.accept_data_loss {
         return Ok(response);
     }
     let request = EraseReplicasRequest { index: image.position().index.0, topics: request.topics };
-    let brokers = image.live_brokers().map(|it| (it.id, shared.broker.routed().client(it.id)));
+    let brokers = image.live_brokers().map(|it| (it.id, call.shared.broker.routed().client(it.id)));
     let brokers = Vec::from_iter(brokers);
-    let backup_broker = image.uses_bucket().then(|| backup_broker(shared)).transpose()?;
+    let backup_broker = image.uses_bucket().then(|| backup_broker(call)).transpose()?;
     let work = async move {
         let request = &request;
         let answers = join_all(brokers.into_iter().map(|(id, client)| async move {
-            let erased = async {
-                Ok::<_, Error>(client?.erase_replicas(request.clone()).await?.into_inner())
-            };
-            erased.await.map(|it| it.remainders).unwrap_or_else(|error| {
+            let erased = async { Ok::<_, Error>(client?.erase_replicas(request.clone()).await?) };
+            erased.await.map(|it| it.into_inner().remainders).unwrap_or_else(|error| {
                 let reason = format!("it did not answer: {error}");
                 vec![Remainder { place: format!("broker {id}"), reason, pending: true }]
             })
@@ -59,7 +56,7 @@ pub(super) async fn erase(
         Ok(Response::new(remainders))
     };
     let detail = format!("giving up {} backups", response.backup_count);
-    response.remainders.extend(audited(shared, context, "erase-deleted", detail, work).await?);
+    response.remainders.extend(audited(call, "erase-deleted", detail, work).await?);
     Ok(response)
 }
 

@@ -6,21 +6,18 @@ use thalweg_metadata_core::FEATURES;
 use thalweg_metadata_feed::own_features;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 
-use super::changes::CHANGE_TIME_MAX;
-use crate::convert;
-use crate::shared::Shared;
+use crate::convert::{self, Call};
 
 /// Features of one call.
 const UPDATES_MAX: usize = 1_000;
 
 pub(super) async fn describe(
-    shared: &Shared,
+    call: &Call,
     _: proto::DescribeFeaturesRequest,
-    _: &CallContext,
 ) -> Result<proto::DescribeFeaturesResponse, Error> {
-    let image = shared.feed.image();
+    let image = call.image();
     let known = FEATURES.iter().map(|feature| feature.name);
     let names: BTreeSet<&str> = known.chain(image.features().map(|(name, _)| name)).collect();
     let describe = |name: &str| {
@@ -39,9 +36,8 @@ pub(super) async fn describe(
 }
 
 pub(super) async fn update(
-    shared: &Shared,
+    call: &Call,
     request: proto::UpdateFeaturesRequest,
-    context: &CallContext,
 ) -> Result<proto::UpdateFeaturesResponse, Error> {
     convert::some_but_at_most("updates", request.updates.len(), UPDATES_MAX)?;
     let update = |update: proto::FeatureUpdate| controller::FeatureUpdate {
@@ -50,8 +46,7 @@ pub(super) async fn update(
         downgrade: update.downgrade,
     };
     let updates = request.updates.into_iter().map(update).collect();
-    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    let index = controller.call_feature_update(updates, request.validate_only).await?;
-    shared.see(index, context.deadline).await;
+    let index = call.controller().call_feature_update(updates, request.validate_only).await?;
+    call.see(index).await;
     Ok(proto::UpdateFeaturesResponse {})
 }

@@ -6,19 +6,18 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use thalweg_kafka_cluster::HIDDEN_TOPICS;
 use thalweg_proto::admin::v1 as proto;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation::{self, Delete, Describe, DescribeConfigs, Read};
 
 use super::page::Page;
-use crate::convert;
-use crate::coordinators::unreached;
+use crate::convert::{self, Call};
+use crate::coordinators::Listed;
 use crate::groups::{
     describe as groups, diagnose as diagnosis, group_id, lag as lags, offsets, reset as resets,
     share,
 };
 use crate::rights::keep_visible;
-use crate::shared::Shared;
 use proto::reset_group_offsets_request::To;
 
 /// Groups in one call.
@@ -35,68 +34,46 @@ const WATCH_MS_DEFAULT: u32 = 12_000;
 const WATCH_MS_MAX: u32 = 60_000;
 
 pub(super) async fn list(
-    shared: &Shared,
+    call: &Call,
     request: proto::ListGroupsRequest,
-    context: &CallContext,
 ) -> Result<proto::ListGroupsResponse, Error> {
     let page = Page::new(request.page_size, request.page_token)?;
     for state in &request.states {
-        known::<proto::GroupState>("states", *state)?;
+        convert::known::<proto::GroupState>("states", *state)?;
     }
     for r#type in &request.types {
-        known::<proto::GroupType>("types", *r#type)?;
+        convert::known::<proto::GroupType>("types", *r#type)?;
     }
-    let rights = shared.rights(context)?;
-    if request.configured {
-        if !request.states.is_empty() || !request.types.is_empty() {
-            return Err(Error::invalid_request("configured excludes states and types"));
-        }
-        let image = shared.feed.image();
-        let mut ids = Vec::from_iter(image.configured_groups().map(|id| id.as_str()));
+    let rights = call.rights()?;
+    let (items, unreached, filtered) = if request.configured {
+        let has_no_filter = request.states.is_empty() && request.types.is_empty();
+        convert::ensure(has_no_filter, "configured excludes states and types")?;
+        let image = call.image();
+        let ids = image.configured_groups().map(|id| id.as_str());
+        let listing = |id: &str| proto::GroupListing { group_id: id.into(), ..Default::default() };
+        let mut items = Vec::from_iter(ids.map(listing));
         let filtered =
-            Some(keep_visible(&mut ids, |id| rights.allows(DescribeConfigs.on_group(id))));
-        let listed = ids
-            .into_iter()
-            .map(|id| proto::GroupListing { group_id: id.into(), ..Default::default() });
-        let (groups, next_page_token) = page.cut(listed, |group| &group.group_id);
-        return Ok(proto::ListGroupsResponse {
-            groups,
-            next_page_token,
-            unreached: Vec::new(),
-            filtered,
-        });
-    }
-    let mut listed = groups::list(shared, context).await?;
-    let filtered = !rights.allows(Describe.on_cluster())
-        && keep_visible(&mut listed.groups, |it| rights.allows(Describe.on_group(&it.group_id)));
-    let passes = |filter: &[i32], value: i32| filter.is_empty() || filter.contains(&value);
-    let wanted = listed.groups.into_iter().filter(|group| {
-        passes(&request.states, group.state) && passes(&request.types, group.r#type)
-    });
-    let (groups, next_page_token) = page.cut(wanted, |group| &group.group_id);
-    Ok(proto::ListGroupsResponse {
-        groups,
-        next_page_token,
-        unreached: unreached(listed.unreached),
-        filtered: Some(filtered),
-    })
-}
-
-fn known<T: TryFrom<i32>>(field: &str, value: i32) -> Result<(), Error> {
-    match T::try_from(value) {
-        Ok(_) if value != 0 => Ok(()),
-        _ => Err(Error::invalid_request(format!("invalid value {value} for {field}"))),
-    }
+            keep_visible(&mut items, |it| rights.allows(DescribeConfigs.on_group(&it.group_id)));
+        (items, Vec::new(), filtered)
+    } else {
+        let Listed { mut items, unreached } = groups::list(call).await?;
+        let filtered = !rights.allows(Describe.on_cluster())
+            && keep_visible(&mut items, |it| rights.allows(Describe.on_group(&it.group_id)));
+        let passes = |filter: &[i32], value: i32| filter.is_empty() || filter.contains(&value);
+        items.retain(|it| passes(&request.states, it.state) && passes(&request.types, it.r#type));
+        (items, unreached, filtered)
+    };
+    let (groups, next_page_token) = page.cut(items, |group| &group.group_id);
+    Ok(proto::ListGroupsResponse { groups, next_page_token, unreached, filtered: Some(filtered) })
 }
 
 pub(super) async fn describe(
-    shared: &Shared,
+    call: &Call,
     request: proto::DescribeGroupsRequest,
-    context: &CallContext,
 ) -> Result<proto::DescribeGroupsResponse, Error> {
     convert::some_but_at_most("group_ids", request.group_ids.len(), GROUPS_MAX)?;
     let answers = request.group_ids.into_iter().map(|id| async move {
-        let described = describe_one(shared, &id, context).await;
+        let described = describe_one(call, &id).await;
         described.unwrap_or_else(|error| proto::GroupDescription {
             group_id: id,
             error: Some(error.to_detail()),
@@ -108,14 +85,10 @@ pub(super) async fn describe(
     Ok(proto::DescribeGroupsResponse { groups })
 }
 
-async fn describe_one(
-    shared: &Shared,
-    id: &str,
-    context: &CallContext,
-) -> Result<proto::GroupDescription, Error> {
-    let group = allowed_group(shared, context, Describe, id)?;
-    let description = groups::describe(shared, group, context).await?;
-    let rights = shared.rights(context)?;
+async fn describe_one(call: &Call, id: &str) -> Result<proto::GroupDescription, Error> {
+    let group = allowed_group(call, Describe, id)?;
+    let description = groups::describe(call, group).await?;
+    let rights = call.rights()?;
     // As in Kafka, the assignments of a classic group are not protected: they are the members' own bytes.
     let is_hidden = description.r#type() != proto::GroupType::Classic
         && (description.members.iter())
@@ -130,26 +103,24 @@ async fn describe_one(
 }
 
 pub(super) fn allowed_group<'a>(
-    shared: &Shared,
-    context: &CallContext,
+    call: &Call,
     operation: Operation,
     id: &'a str,
 ) -> Result<&'a str, Error> {
     let group = group_id(id)?;
-    shared.require(context, operation.on_group(group))?;
+    call.require(operation.on_group(group))?;
     Ok(group)
 }
 
 pub(super) async fn lag(
-    shared: &Shared,
+    call: &Call,
     request: proto::GroupLagRequest,
-    context: &CallContext,
 ) -> Result<proto::GroupLagResponse, Error> {
     convert::some_but_at_most("group_ids", request.group_ids.len(), GROUPS_MAX)?;
     let with_time = !request.records_only;
     let answers = request.group_ids.into_iter().map(|id| async move {
-        let lag = match allowed_group(shared, context, Describe, &id) {
-            Ok(group) => lags::lag_with_holders(shared, group, with_time, context).await,
+        let lag = match allowed_group(call, Describe, &id) {
+            Ok(group) => lags::lag_with_holders(call, group, with_time).await,
             Err(error) => Err(error),
         };
         lag.unwrap_or_else(|error| proto::GroupLag {
@@ -164,29 +135,27 @@ pub(super) async fn lag(
 }
 
 pub(super) async fn diagnose(
-    shared: &Shared,
+    call: &Call,
     request: proto::DiagnoseGroupRequest,
-    context: &CallContext,
 ) -> Result<proto::DiagnoseGroupResponse, Error> {
-    let group = allowed_group(shared, context, Describe, &request.group_id)?;
+    let group = allowed_group(call, Describe, &request.group_id)?;
     let watch_ms = match convert::at_most("watch_ms", request.watch_ms, WATCH_MS_MAX)? {
         0 => WATCH_MS_DEFAULT,
         ms => ms,
     };
-    diagnosis::diagnose(shared, group, Duration::from_millis(watch_ms.into()), context).await
+    diagnosis::diagnose(call, group, Duration::from_millis(watch_ms.into())).await
 }
 
 pub(super) async fn reset(
-    shared: &Shared,
+    call: &Call,
     request: proto::ResetGroupOffsetsRequest,
-    context: &CallContext,
 ) -> Result<proto::ResetGroupOffsetsResponse, Error> {
-    allowed_group(shared, context, Read, &request.group_id)?;
+    allowed_group(call, Read, &request.group_id)?;
     convert::at_most("the number of scopes", request.scopes.len(), SCOPES_MAX)?;
     let named = request.scopes.iter().map(|scope| scope.partitions.len()).sum::<usize>();
     convert::at_most("the number of partitions", named, SCOPE_PARTITIONS_MAX)?;
     let to = checked_target(request.to)?;
-    resets::reset(shared, request, to, context).await
+    resets::reset(call, request, to).await
 }
 
 fn checked_target(to: Option<To>) -> Result<To, Error> {
@@ -195,52 +164,47 @@ fn checked_target(to: Option<To>) -> Result<To, Error> {
         Some(To::Earliest(false) | To::Latest(false)) => {
             "earliest and latest can only be true".to_owned()
         }
-        Some(To::TimestampMs(ms)) if ms < 0 => {
-            format!("timestamp_ms must not be negative: {ms}")
-        }
-        Some(To::Offset(offset)) if offset < 0 => format!("offset must not be negative: {offset}"),
+        Some(To::TimestampMs(ms @ ..0)) => format!("timestamp_ms must not be negative: {ms}"),
+        Some(To::Offset(offset @ ..0)) => format!("offset must not be negative: {offset}"),
         Some(to) => return Ok(to),
     };
     Err(Error::invalid_request(wrong))
 }
 
 pub(super) async fn delete(
-    shared: &Shared,
+    call: &Call,
     request: proto::DeleteGroupsRequest,
-    context: &CallContext,
 ) -> Result<proto::DeleteGroupsResponse, Error> {
     convert::some_but_at_most("group_ids", request.group_ids.len(), GROUPS_MAX)?;
     let mut answers = Vec::with_capacity(request.group_ids.len());
     for id in request.group_ids {
-        let deleted = match allowed_group(shared, context, Delete, &id) {
-            Ok(group) => groups::delete(shared, group, context).await,
+        let deleted = match allowed_group(call, Delete, &id) {
+            Ok(group) => groups::delete(call, group).await,
             Err(error) => Err(error),
         };
-        let error = deleted.err().map(|error| error.to_detail());
-        answers.push(proto::DeletedGroup { group_id: id, error });
+        answers.push(proto::DeletedGroup { group_id: id, error: convert::detail(deleted) });
     }
     Ok(proto::DeleteGroupsResponse { groups: answers })
 }
 
 pub(super) async fn delete_offsets(
-    shared: &Shared,
+    call: &Call,
     request: proto::DeleteGroupOffsetsRequest,
-    context: &CallContext,
 ) -> Result<proto::DeleteGroupOffsetsResponse, Error> {
-    let group = allowed_group(shared, context, Delete, &request.group_id)?;
-    shared.require(context, Read.on_topic(&request.topic))?;
+    let group = allowed_group(call, Delete, &request.group_id)?;
+    call.require(Read.on_topic(&request.topic))?;
     let topic = convert::topic_name(&request.topic)?;
     convert::at_most("the number of partitions", request.partitions.len(), SCOPE_PARTITIONS_MAX)?;
     let partitions: BTreeSet<i32> = if request.partitions.is_empty() {
-        (0..shared.partition_count(&topic)?.cast_signed()).collect()
+        (0..call.shared.partition_count(&topic)?.cast_signed()).collect()
     } else {
         request.partitions.into_iter().collect()
     };
-    let deleted = match groups::describe(shared, group, context).await.map(|it| it.r#type()) {
+    let deleted = match groups::describe(call, group).await.map(|it| it.r#type()) {
         Ok(proto::GroupType::Share) => {
-            share::delete_offsets(shared, group, &topic, partitions, context).await?
+            share::delete_offsets(call, group, &topic, partitions).await?
         }
-        _ => offsets::delete(shared, group, &topic, partitions, context).await?,
+        _ => offsets::delete(call, group, &topic, partitions).await?,
     };
     let answer =
         |(partition, result)| proto::DeletedOffset { partition, error: convert::detail(result) };

@@ -22,8 +22,9 @@ use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Describe;
 use thalweg_types::{ErrorCode, NodeId};
 
+use super::backups::{ask, live_brokers};
 use super::storage::ASKED_AT_ONCE;
-use crate::shared::Shared;
+use crate::convert::Call;
 
 /// The partitions of a broker that takes longer stay uncounted.
 const COUNT_TIME_MAX: Duration = Duration::from_secs(10);
@@ -57,11 +58,11 @@ pub(super) fn may_remove_records(alteration: &Alteration) -> bool {
 
 /// Refuses those of the valid `alterations` that would remove records. The results are in the same order.
 pub(super) async fn check(
-    shared: &Shared,
+    call: &Call,
     rights: Rights<'_>,
     alterations: &[&Alteration],
 ) -> Vec<Result<(), Refusal>> {
-    let (mut image, settings) = (Image::clone(&shared.feed.image()), settings(shared).await);
+    let (mut image, settings) = (Image::clone(&call.image()), settings(call).await);
     let mut results = Vec::from_iter(alterations.iter().map(|_| Ok(())));
     // Topics do not affect each other. A default is judged together with all that has passed before it, as it will be committed.
     let (topics, defaults): (Vec<_>, Vec<_>) = (0..alterations.len())
@@ -69,7 +70,7 @@ pub(super) async fn check(
         .partition(|at| matches!(alterations[*at].owner, ConfigTarget::Topic(_)));
     for turn in [&topics[..]].into_iter().chain(defaults.chunks(1)) {
         let judging =
-            turn.iter().map(|at| judge(shared, rights, &image, &settings, alterations[*at]));
+            turn.iter().map(|at| judge(call, rights, &image, &settings, alterations[*at]));
         let judged: Vec<_> =
             stream::iter(Vec::from_iter(judging)).buffered(ASKED_AT_ONCE).collect().await;
         for (at, judged) in turn.iter().zip(judged) {
@@ -79,22 +80,21 @@ pub(super) async fn check(
     results
 }
 
-async fn settings(shared: &Shared) -> Settings {
+async fn settings(call: &Call) -> Settings {
     let of_broker = |id| async move {
-        let entries = shared.broker.describe_configs(ConfigTarget::Broker(id)).await.ok()?;
+        let entries = call.shared.broker.describe_configs(ConfigTarget::Broker(id)).await.ok()?;
         let values = entries.into_iter().flat_map(|entry| entry.synonyms);
         let own = values.filter(|value| value.source == Source::StaticBroker);
         // Read-only configs describe the node, and need not be valid as settings.
         let keeping = own.filter(|value| value.name.starts_with("log."));
         Some((id, StaticConfigs::new(keeping.filter_map(|it| Some((it.name, it.value?)))).ok()?))
     };
-    let brokers = Vec::from_iter(shared.feed.image().live_brokers().map(|node| node.id));
-    join_all(brokers.into_iter().map(of_broker)).await.into_iter().flatten().collect()
+    join_all(live_brokers(call).into_iter().map(of_broker)).await.into_iter().flatten().collect()
 }
 
 /// The facts of an alteration that removes nothing.
 async fn judge(
-    shared: &Shared,
+    call: &Call,
     rights: Rights<'_>,
     before: &Image,
     settings: &Settings,
@@ -106,7 +106,7 @@ async fn judge(
     if matches!(alteration.owner, ConfigTarget::Cluster | ConfigTarget::Broker(_)) {
         add_deleted(&mut losses, [before, &after], settings, &alteration.owner);
     }
-    let counting = calls.into_iter().map(|(broker, topics)| count(shared, broker, topics));
+    let counting = calls.into_iter().map(|(broker, topics)| count(call, broker, topics));
     for (topic, loss) in join_all(counting).await.into_iter().flatten() {
         add(&mut losses, &topic, loss);
     }
@@ -231,21 +231,18 @@ fn tightening(before: &TopicConfig, after: &TopicConfig) -> Tightening {
 }
 
 async fn count(
-    shared: &Shared,
+    call: &Call,
     broker: NodeId,
     topics: Vec<TightenedTopic>,
 ) -> Vec<(String, DataLoss)> {
     let request = CountLossesRequest { topics: topics.clone() };
-    let asking = async {
-        let mut client = shared.broker.routed().client(broker)?;
-        Ok::<_, Error>(client.count_losses(request).await?.into_inner().topics)
-    };
-    let answer = tokio::time::timeout(COUNT_TIME_MAX, asking).await;
-    let answer = answer.unwrap_or_else(|_| Err(Error::timed_out(COUNT_TIME_MAX)));
-    let answer = answer.inspect_err(|error| {
+    let asking = ask(call, broker, COUNT_TIME_MAX, |mut client| async move {
+        client.count_losses(request).await
+    });
+    let answer = asking.await.inspect_err(|error| {
         tracing::warn!(%broker, %error, "cannot count the records that a change of configs would remove");
     });
-    let mut counted = answer.unwrap_or_default().into_iter();
+    let mut counted = answer.unwrap_or_default().topics.into_iter();
     let with_loss = |asked: TightenedTopic| {
         (asked.topic, counted.next().unwrap_or_else(|| uncounted(&asked.partitions)))
     };

@@ -5,59 +5,56 @@ use std::collections::BTreeMap;
 use futures_util::stream::{self, StreamExt as _};
 use thalweg_proto::admin::v1::{self as proto, ReplicaStatus};
 use thalweg_routes::maintenance::{Maintenance, MaintenanceCall};
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::access::Operation::{Alter, Delete, Describe};
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex};
 
 use super::storage::ASKED_AT_ONCE;
-use crate::convert;
-use crate::shared::{Shared, unknown_topic};
+use crate::convert::{self, Call};
+use crate::shared::unknown_topic;
 
 pub(super) async fn describe(
-    shared: &Shared,
+    call: &Call,
     request: proto::DescribeReplicasRequest,
-    context: &CallContext,
 ) -> Result<proto::DescribeReplicasResponse, Error> {
-    shared.require(context, Describe.on_topic(&request.topic))?;
-    let replicas = run(shared, &request.topic, request.partition, Maintenance::Describe).await?;
+    call.require(Describe.on_topic(&request.topic))?;
+    let replicas = run(call, &request.topic, request.partition, Maintenance::Describe).await?;
     Ok(proto::DescribeReplicasResponse { replicas })
 }
 
 pub(super) async fn compact(
-    shared: &Shared,
+    call: &Call,
     request: proto::CompactTopicRequest,
-    context: &CallContext,
 ) -> Result<proto::CompactTopicResponse, Error> {
-    shared.require(context, Alter.on_topic(&request.topic))?;
-    let replicas = run(shared, &request.topic, request.partition, Maintenance::Compact).await?;
+    call.require(Alter.on_topic(&request.topic))?;
+    let replicas = run(call, &request.topic, request.partition, Maintenance::Compact).await?;
     Ok(proto::CompactTopicResponse { replicas })
 }
 
 pub(super) async fn scrub(
-    shared: &Shared,
+    call: &Call,
     request: proto::ScrubTopicRequest,
-    context: &CallContext,
 ) -> Result<proto::ScrubTopicResponse, Error> {
-    shared.require(context, Alter.on_topic(&request.topic))?;
-    let replicas = run(shared, &request.topic, request.partition, Maintenance::Scrub).await?;
+    call.require(Alter.on_topic(&request.topic))?;
+    let replicas = run(call, &request.topic, request.partition, Maintenance::Scrub).await?;
     Ok(proto::ScrubTopicResponse { replicas })
 }
 
 /// Returns every replica, by partition and broker. The replicas of a broker that fails carry its error.
 async fn run(
-    shared: &Shared,
+    call: &Call,
     topic: &str,
     partition: Option<i32>,
     maintenance: Maintenance,
 ) -> Result<Vec<ReplicaStatus>, Error> {
-    let calls = calls(shared, topic, partition, maintenance)?;
+    let calls = calls(call, topic, partition, maintenance)?;
     if maintenance != Maintenance::Describe {
         // The topic may have been created, or the feature version raised, a moment ago.
-        shared.broker.served(shared.feed.image().position().index).await;
+        call.shared.broker.served(call.image().position().index).await;
     }
-    let asked = calls.into_iter().map(|(broker, call)| async move {
-        let partitions = call.partitions.clone();
-        ask(shared, broker, call).await.unwrap_or_else(|error| {
+    let answers = calls.into_iter().map(|(broker, asked)| async move {
+        let partitions = asked.partitions.clone();
+        ask(call, broker, asked).await.unwrap_or_else(|error| {
             let failed = |partition: PartitionIndex| ReplicaStatus {
                 partition: partition.0,
                 node_id: broker.0,
@@ -67,7 +64,7 @@ async fn run(
             partitions.into_iter().map(failed).collect()
         })
     });
-    let mut replicas = stream::iter(asked).buffer_unordered(ASKED_AT_ONCE).concat().await;
+    let mut replicas = stream::iter(answers).buffer_unordered(ASKED_AT_ONCE).concat().await;
     replicas.iter_mut().for_each(|replica| topic.clone_into(&mut replica.topic));
     replicas.sort_by_key(|replica| (replica.partition, replica.node_id));
     Ok(replicas)
@@ -75,15 +72,14 @@ async fn run(
 
 /// Drops nothing while a broker of the partition does not respond, because it may have the records.
 pub(super) async fn drop_damaged(
-    shared: &Shared,
+    call: &Call,
     request: proto::DropDamagedRecordsRequest,
-    context: &CallContext,
 ) -> Result<proto::DropDamagedRecordsResponse, Error> {
     let (topic, partition) = (&request.topic, request.partition);
-    shared.require(context, Delete.on_topic(topic))?;
+    call.require(Delete.on_topic(topic))?;
     let index = partition.ok_or_else(|| Error::invalid_request("partition must be set"))?;
-    for (broker, call) in calls(shared, topic, partition, Maintenance::Describe)? {
-        if let Err(Error { message, .. }) = ask(shared, broker, call).await {
+    for (broker, asked) in calls(call, topic, partition, Maintenance::Describe)? {
+        if let Err(Error { message, .. }) = ask(call, broker, asked).await {
             let message = format!(
                 "nothing was dropped from {topic}-{index}, because another replica may have the \
                  records: {message}; if that broker is gone for good, remove it from the partition \
@@ -92,19 +88,19 @@ pub(super) async fn drop_damaged(
             return Err(Error::new(ErrorCode::BrokerNotAvailable, message).not_applied());
         }
     }
-    let replicas = run(shared, topic, partition, Maintenance::DropDamaged).await?;
+    let replicas = run(call, topic, partition, Maintenance::DropDamaged).await?;
     Ok(proto::DropDamagedRecordsResponse { replicas })
 }
 
 fn calls(
-    shared: &Shared,
+    call: &Call,
     topic: &str,
     partition: Option<i32>,
     maintenance: Maintenance,
 ) -> Result<BTreeMap<NodeId, MaintenanceCall>, Error> {
     let (name, only) =
         (convert::topic_name(topic)?, partition.map(convert::partition).transpose()?);
-    let image = shared.feed.image();
+    let image = call.image();
     let topic = image.topic(topic).ok_or_else(|| unknown_topic(&name))?;
     if let Some(index) = only.filter(|index| !topic.partitions.contains_key(index)) {
         let last = topic.partitions.len().saturating_sub(1);
@@ -123,15 +119,15 @@ fn calls(
 }
 
 async fn ask(
-    shared: &Shared,
+    call: &Call,
     broker: NodeId,
-    call: MaintenanceCall,
+    asked: MaintenanceCall,
 ) -> Result<Vec<ReplicaStatus>, Error> {
-    if !shared.feed.image().is_live(broker) {
+    if !call.image().is_live(broker) {
         let message = format!("broker {broker} is offline");
         return Err(Error::new(ErrorCode::BrokerNotAvailable, message).not_applied());
     }
-    shared.broker.maintain_replicas(broker, call).await.map_err(|error| {
+    call.shared.broker.maintain_replicas(broker, asked).await.map_err(|error| {
         let message = match error.code {
             ErrorCode::UnsupportedVersion => format!(
                 "broker {broker} runs release 0.1.0, which cannot compact or scrub; upgrade it"

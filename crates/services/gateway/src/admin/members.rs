@@ -3,25 +3,23 @@
 use thalweg_kafka::messages::leave_group::MemberIdentity;
 use thalweg_kafka::messages::{LeaveGroupRequest, Response};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{CoordinatorKey, ErrorCode};
 
 use super::groups::allowed_group;
-use crate::convert;
-use crate::coordinators::{ask, error_of, shown, unexpected};
-use crate::shared::Shared;
+use crate::convert::{self, Call};
+use crate::coordinators::{check, shown, unexpected};
 
 const LEAVE_VERSION: i16 = 5;
 const MEMBERS_MAX: usize = 1_000;
 const ID_BYTES_MAX: usize = i16::MAX as usize;
 
 pub(super) async fn remove(
-    shared: &Shared,
+    call: &Call,
     request: proto::RemoveGroupMembersRequest,
-    context: &CallContext,
 ) -> Result<proto::RemoveGroupMembersResponse, Error> {
-    let group = allowed_group(shared, context, Read, &request.group_id)?;
+    let group = allowed_group(call, Read, &request.group_id)?;
     let statics = request.instance_ids.iter().map(|id| ("", Some(id.as_str())));
     let named: Vec<_> = statics.chain(request.member_ids.iter().map(|id| (&**id, None))).collect();
     convert::some_but_at_most("instance_ids and member_ids", named.len(), MEMBERS_MAX)?;
@@ -32,22 +30,20 @@ pub(super) async fn remove(
         group_instance_id: instance.map(Into::into),
         reason: Some("removed by an operator".into()),
     });
-    let call = LeaveGroupRequest {
+    let leave = LeaveGroupRequest {
         group_id: group.into(),
         members: members.collect(),
         ..Default::default()
     };
     let key = CoordinatorKey::Group(group);
-    let answer = ask(shared, key, call, LEAVE_VERSION, context).await?;
+    let answer = call.ask(key, leave, LEAVE_VERSION).await?;
     let Response::LeaveGroup(response) = &answer.response else { return Err(unexpected()) };
-    let refusal = |code: i16| {
+    let result = |code: i16| {
         let why = (code == ErrorCode::UnknownMemberId.code()).then_some("it has no such member");
         let what = format!("cannot remove a member of {}", shown(key));
-        error_of(code, why, &what).map(|error| answer.with_outcome(error))
+        check(code, why, &what).map_err(|error| answer.with_outcome(error))
     };
-    if let Some(error) = refusal(response.error_code) {
-        return Err(error);
-    }
+    result(response.error_code)?;
     if response.members.len() != named.len() {
         return Err(unexpected());
     }
@@ -55,7 +51,7 @@ pub(super) async fn remove(
         proto::RemovedMember {
             instance_id: instance.unwrap_or_default().to_owned(),
             member_id: member.to_owned(),
-            error: refusal(left.error_code).map(|error| error.to_detail()),
+            error: convert::detail(result(left.error_code)),
         }
     });
     Ok(proto::RemoveGroupMembersResponse { members: members.collect() })

@@ -4,9 +4,6 @@ use thalweg_rpc::Error;
 
 use crate::convert;
 
-const SIZE_DEFAULT: u32 = 1_000;
-const SIZE_MAX: u32 = 10_000;
-
 pub(super) struct Page {
     size: usize,
     after: String,
@@ -14,23 +11,14 @@ pub(super) struct Page {
 
 impl Page {
     pub(super) fn new(page_size: u32, page_token: String) -> Result<Self, Error> {
-        let size = match convert::at_most("page_size", page_size, SIZE_MAX)? {
-            0 => SIZE_DEFAULT,
-            size => size,
-        };
-        Ok(Self { size: size as usize, after: page_token })
+        Ok(Self { size: convert::page_size(page_size)?, after: page_token })
     }
 
     /// The items of this page, and the token of the next one; empty if there is none.
-    pub(super) fn cut<T>(
-        &self,
-        all: impl Iterator<Item = T>,
-        id: impl Fn(&T) -> &String,
-    ) -> (Vec<T>, String) {
-        let mut rest = all.skip_while(|item| *id(item) <= self.after);
+    pub(super) fn cut<T>(&self, all: Vec<T>, id: fn(&T) -> &str) -> (Vec<T>, String) {
+        let mut rest = all.into_iter().skip_while(|item| id(item) <= self.after.as_str());
         let items: Vec<_> = rest.by_ref().take(self.size).collect();
-        let next_token =
-            rest.next().and_then(|_| items.last()).map(&id).cloned().unwrap_or_default();
+        let next_token = rest.next().and_then(|_| items.last()).map_or("", id).to_owned();
         (items, next_token)
     }
 }

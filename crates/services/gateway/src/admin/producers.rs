@@ -2,23 +2,19 @@
 
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::ProducerFilter;
-use thalweg_rpc::{CallContext, Error};
-use thalweg_types::TopicPartition;
+use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Read;
 
-use crate::convert;
+use crate::convert::{self, Call};
 use crate::coordinators::unexpected;
-use crate::shared::Shared;
 
 pub(super) async fn describe(
-    shared: &Shared,
+    call: &Call,
     request: proto::DescribeProducersRequest,
-    context: &CallContext,
 ) -> Result<proto::DescribeProducersResponse, Error> {
-    shared.require(context, Read.on_topic(&request.topic))?;
-    let topic = convert::topic_name(&request.topic)?;
-    let at = TopicPartition { topic, partition: convert::partition(request.partition)? };
-    let mut answers = shared.broker.describe_producers(vec![at], ProducerFilter::All).await;
+    call.require(Read.on_topic(&request.topic))?;
+    let at = convert::named_partition(&request.topic, request.partition)?;
+    let mut answers = call.shared.broker.describe_producers(vec![at], ProducerFilter::All).await;
     let found = answers.pop().ok_or_else(unexpected)??;
     let producers = found.producers.into_iter().map(|producer| proto::ActiveProducer {
         producer_id: producer.id.0,

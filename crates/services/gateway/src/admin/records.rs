@@ -5,25 +5,23 @@ use std::time::Duration;
 use futures_util::stream::{self, StreamExt as _};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::delete_records_request::Records;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Delete;
 use thalweg_types::{ErrorCode, Offset, PartitionIndex, TopicPartition};
 
 use super::storage::ASKED_AT_ONCE;
-use crate::convert;
-use crate::shared::Shared;
+use crate::convert::{self, Call};
 
 /// How long a leader waits for open transactions and for its followers.
 const WAIT_MAX: Duration = Duration::from_secs(20);
 
 pub(super) async fn delete(
-    shared: &Shared,
+    call: &Call,
     request: proto::DeleteRecordsRequest,
-    context: &CallContext,
 ) -> Result<proto::DeleteRecordsResponse, Error> {
-    shared.require(context, Delete.on_topic(&request.topic))?;
+    call.require(Delete.on_topic(&request.topic))?;
     let (topic, before) = (&convert::topic_name(&request.topic)?, first_kept(&request)?);
-    let count = shared.partition_count(topic)?.cast_signed();
+    let count = call.shared.partition_count(topic)?.cast_signed();
     let partitions = match request.partition.map(convert::partition).transpose()? {
         None => 0..count,
         Some(PartitionIndex(index)) if index < count => index..index + 1,
@@ -35,9 +33,9 @@ pub(super) async fn delete(
     };
     let deleted = partitions.map(|partition| async move {
         // The leader's reason for a timeout must arrive before the caller's deadline.
-        let wait = WAIT_MAX.min(context.deadline.remaining() / 2);
+        let wait = WAIT_MAX.min(call.context.deadline.remaining() / 2);
         let at = TopicPartition { topic: topic.clone(), partition: PartitionIndex(partition) };
-        let result = shared.broker.routed().delete_records(at, before, wait).await;
+        let result = call.shared.broker.routed().delete_records(at, before, wait).await;
         let log_start_offset = result.as_ref().ok().map(|offset| offset.0);
         proto::DeletedRecords { partition, log_start_offset, error: convert::detail(result) }
     });

@@ -3,28 +3,26 @@
 use std::time::Duration;
 
 use thalweg_proto::admin::v1 as proto;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::LogIndex;
 
 use super::cluster::BROKERS_MAX;
-use crate::convert;
-use crate::shared::Shared;
+use crate::convert::{self, Call};
 
 /// The timeout is long because a recovery changes every partition.
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(120);
 
 pub(super) async fn recover(
-    shared: &Shared,
+    call: &Call,
     request: proto::RecoverRequest,
-    context: &CallContext,
 ) -> Result<proto::RecoverResponse, Error> {
     convert::at_most("the number of brokers in without", request.without.len(), BROKERS_MAX)?;
     if request.execute {
         // It replaces the users and the members of `admin` too.
-        shared.rights(context)?.check_admin("recover the metadata")?;
+        call.rights()?.check_admin("recover the metadata")?;
     }
-    let controller = shared.controller_for(context, RECOVERY_TIME_MAX);
-    let answer = controller.call_recovery(&context.caller, request).await?;
-    shared.see(LogIndex(answer.index), context.deadline).await;
+    let controller = call.controller_within(RECOVERY_TIME_MAX);
+    let answer = controller.call_recovery(&call.context.caller, request).await?;
+    call.see(LogIndex(answer.index)).await;
     Ok(proto::RecoverResponse { recovery: answer.recovery })
 }

@@ -7,16 +7,16 @@ use futures_util::{StreamExt as _, stream};
 use thalweg_access::Rights;
 use thalweg_metadata_core::Image;
 use thalweg_proto::admin::v1 as proto;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::access::Operation::{Describe, Read, Write};
 use thalweg_types::{ProducerId, TopicName, TopicPartition};
 
 use super::TOPICS_MAX;
 use super::page::Page;
-use crate::convert;
-use crate::coordinators::unreached;
+use crate::convert::{self, Call};
+use crate::coordinators::Listed;
 use crate::rights::keep_visible;
-use crate::shared::{Shared, unknown_topic};
+use crate::shared::unknown_topic;
 use crate::transactions::{abort, blocking, describe, transactional_id};
 
 /// Transactional ids in one call.
@@ -28,37 +28,28 @@ const BLOCKING_MAX: usize = 1_000;
 const UNREACHED_MAX: usize = 100;
 
 pub(super) async fn list(
-    shared: &Shared,
+    call: &Call,
     request: proto::ListTransactionsRequest,
-    context: &CallContext,
 ) -> Result<proto::ListTransactionsResponse, Error> {
     let page = Page::new(request.page_size, request.page_token)?;
-    let state = |value: i32| match proto::TransactionState::try_from(value) {
-        Ok(proto::TransactionState::Unspecified) | Err(_) => {
-            Err(Error::invalid_request(format!("invalid value {value} for states")))
-        }
-        Ok(state) => Ok(state),
-    };
+    let state = |value| convert::known::<proto::TransactionState>("states", value);
     let states = request.states.into_iter().map(state).collect::<Result<BTreeSet<_>, _>>()?;
-    let mut listed = describe::list(shared, states, Vec::new(), context).await?;
-    let rights = shared.rights(context)?;
-    let filtered = Some(keep_visible(&mut listed.transactions, |one| {
+    let Listed { mut items, unreached } = describe::list(call, states, Vec::new()).await?;
+    let rights = call.rights()?;
+    let filtered = Some(keep_visible(&mut items, |one| {
         rights.allows(Describe.on_transactional_id(&one.transactional_id))
     }));
-    let shown = listed.transactions.into_iter();
-    let (transactions, next_page_token) = page.cut(shown, |one| &one.transactional_id);
-    let unreached = unreached(listed.unreached);
+    let (transactions, next_page_token) = page.cut(items, |one| &one.transactional_id);
     Ok(proto::ListTransactionsResponse { transactions, next_page_token, unreached, filtered })
 }
 
 pub(super) async fn describe(
-    shared: &Shared,
+    call: &Call,
     request: proto::DescribeTransactionsRequest,
-    context: &CallContext,
 ) -> Result<proto::DescribeTransactionsResponse, Error> {
     convert::some_but_at_most("transactional_ids", request.transactional_ids.len(), IDS_MAX)?;
     let answers = request.transactional_ids.into_iter().map(|id| async move {
-        let described = describe_one(shared, &id, context).await;
+        let described = describe_one(call, &id).await;
         described.unwrap_or_else(|error| proto::TransactionDescription {
             transactional_id: id,
             error: Some(error.to_detail()),
@@ -70,14 +61,10 @@ pub(super) async fn describe(
     Ok(proto::DescribeTransactionsResponse { transactions })
 }
 
-async fn describe_one(
-    shared: &Shared,
-    id: &str,
-    context: &CallContext,
-) -> Result<proto::TransactionDescription, Error> {
-    let (id, rights) = (transactional_id(id)?, shared.rights(context)?);
+async fn describe_one(call: &Call, id: &str) -> Result<proto::TransactionDescription, Error> {
+    let (id, rights) = (transactional_id(id)?, call.rights()?);
     rights.check(Describe.on_transactional_id(id))?;
-    Ok(visible(rights, describe::describe_with_offsets(shared, id, context).await?))
+    Ok(visible(rights, describe::describe_with_offsets(call, id).await?))
 }
 
 /// Without the partitions that the caller may not describe.
@@ -92,25 +79,19 @@ fn visible(
 }
 
 pub(super) async fn list_blocking(
-    shared: &Shared,
+    call: &Call,
     request: proto::ListBlockingTransactionsRequest,
-    context: &CallContext,
 ) -> Result<proto::ListBlockingTransactionsResponse, Error> {
     convert::at_most("the number of topics", request.topics.len(), TOPICS_MAX)?;
-    let (partitions, skips_topic) =
-        partitions_of(&shared.feed.image(), shared.rights(context)?, &request.topics)?;
-    let blocking::Open { mut transactions, unreached } = blocking::open(shared, partitions).await;
+    let (partitions, skips_topic) = partitions_of(&call.image(), call.rights()?, &request.topics)?;
+    let blocking::Open { mut transactions, unreached } = blocking::open(call, partitions).await;
     transactions.sort_by_key(|one| Reverse(one.held_records));
     let transactions_left_out = left_out(transactions.len(), BLOCKING_MAX);
     transactions.truncate(BLOCKING_MAX);
-    let (mut transactions, hides_owner) =
-        blocking::with_visible_owners(shared, transactions, context).await;
+    let (mut transactions, hides_owner) = blocking::with_visible_owners(call, transactions).await;
     transactions.sort_by_cached_key(|one| (one.topic.clone(), one.partition, one.first_offset));
     let failure = |(at, error): (TopicPartition, Error)| proto::PartitionResult {
-        partition: Some(proto::TopicPartition {
-            topic: at.topic.to_string(),
-            partition: at.partition.0,
-        }),
+        partition: convert::listed_partition(&at),
         error: Some(error.to_detail()),
     };
     Ok(proto::ListBlockingTransactionsResponse {
@@ -155,43 +136,35 @@ fn left_out(count: usize, max: usize) -> u32 {
 }
 
 pub(super) async fn abort(
-    shared: &Shared,
+    call: &Call,
     request: proto::AbortTransactionRequest,
-    context: &CallContext,
 ) -> Result<proto::AbortTransactionResponse, Error> {
-    let (id, rights) = (transactional_id(&request.transactional_id)?, shared.rights(context)?);
+    let (id, rights) = (transactional_id(&request.transactional_id)?, call.rights()?);
     rights.check(Write.on_transactional_id(id))?;
     check_consent(request.validate_only, request.accept_data_loss)?;
-    let transaction = abort::find_ongoing(shared, id, context).await.map_err(Error::not_applied)?;
+    let transaction = abort::find_ongoing(call, id).await.map_err(Error::not_applied)?;
     if !request.validate_only {
-        abort::abort_ongoing(shared, &transaction, context).await?;
+        abort::abort_ongoing(call, &transaction).await?;
     }
     Ok(proto::AbortTransactionResponse { transaction: Some(visible(rights, transaction)) })
 }
 
 pub(super) async fn abort_hanging(
-    shared: &Shared,
+    call: &Call,
     request: proto::AbortHangingTransactionRequest,
-    context: &CallContext,
 ) -> Result<proto::AbortHangingTransactionResponse, Error> {
     let at = request.partition.ok_or_else(|| Error::invalid_request("partition is required"))?;
-    let (topic, partition) = (convert::topic_name(&at.topic)?, convert::partition(at.partition)?);
-    let at = TopicPartition { topic, partition };
+    let at = convert::named_partition(&at.topic, at.partition)?;
     check_consent(request.validate_only, request.accept_data_loss)?;
-    let found = abort::find_hanging(shared, &at, ProducerId(request.producer_id), context).await;
+    let found = abort::find_hanging(call, &at, ProducerId(request.producer_id)).await;
     let transaction = found.map_err(Error::not_applied)?;
     if !request.validate_only {
-        abort::abort_hanging(shared, at, &transaction).await?;
+        abort::abort_hanging(call, at, &transaction).await?;
     }
     Ok(proto::AbortHangingTransactionResponse { transaction: Some(transaction) })
 }
 
 fn check_consent(validate_only: bool, accept_data_loss: bool) -> Result<(), Error> {
-    if validate_only || accept_data_loss {
-        Ok(())
-    } else {
-        Err(Error::invalid_request(
-            "an abort loses the transaction's records: set accept_data_loss or validate_only",
-        ))
-    }
+    let message = "an abort loses the transaction's records: set accept_data_loss or validate_only";
+    convert::ensure(validate_only || accept_data_loss, message)
 }

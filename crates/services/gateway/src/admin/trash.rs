@@ -3,29 +3,25 @@
 use thalweg_access::{NamedTopic, Refusal, Rights};
 use thalweg_metadata_core::{Image, Topic, Trashed};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::access::Operation::{Delete, Describe, Read};
 use thalweg_types::{ErrorCode, TopicId};
 
-use super::changes::CHANGE_TIME_MAX;
 use super::page::Page;
-use crate::convert;
+use crate::convert::{self, Call};
 use crate::rights::keep_visible;
-use crate::shared::Shared;
-use crate::throttle::Changing;
 
 pub(super) async fn list(
-    shared: &Shared,
+    call: &Call,
     request: proto::ListDeletedTopicsRequest,
-    context: &CallContext,
 ) -> Result<proto::ListDeletedTopicsResponse, Error> {
-    let (image, rights) = (shared.feed.image(), shared.rights(context)?);
+    let (image, rights) = (call.image(), call.rights()?);
     let page = Page::new(request.page_size, request.page_token)?;
     let mut all: Vec<_> = image.trash().map(|(topic, trashed)| listing(topic, trashed)).collect();
     let filtered = keep_visible(&mut all, |it| rights.allows(Describe.on_topic(&it.name)));
     // Topic ids sort differently as text than as bytes.
     all.sort_unstable_by(|one, other| one.topic_id.cmp(&other.topic_id));
-    let (topics, next_page_token) = page.cut(all.into_iter(), |topic| &topic.topic_id);
+    let (topics, next_page_token) = page.cut(all, |topic| &topic.topic_id);
     Ok(proto::ListDeletedTopicsResponse { topics, next_page_token, filtered: Some(filtered) })
 }
 
@@ -40,26 +36,23 @@ fn listing(topic: &Topic, trashed: &Trashed) -> proto::RestorableTopic {
 }
 
 pub(super) async fn restore(
-    shared: &Shared,
+    call: &Call,
     request: proto::RestoreTopicRequest,
-    context: &CallContext,
 ) -> Result<proto::RestoreTopicResponse, Error> {
     let proto::RestoreTopicRequest { name: old, topic_id, new_name } = request;
     let name = if new_name.is_empty() { old.clone() } else { new_name };
     convert::topic_name(&old)?;
     convert::topic_name(&name)?;
     let wanted = (!topic_id.is_empty()).then(|| convert::topic_id(&topic_id)).transpose()?;
-    let rights = shared.rights(context)?;
+    let rights = call.rights()?;
     // Under a new name, other ACLs apply to its records. So the caller must have been able to read them.
     rights.check(Read.on_topic(&old))?;
     rights.check(Delete.on_topic(&old))?;
     rights.check_creation(&name)?;
-    let id = shared.feed.with_image(|image| find(image, &old, wanted))?;
-    let named = std::iter::once(NamedTopic::Name(&name));
-    let changing = Changing::begin(shared.authorizer.meters(), context, named)?;
-    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    let index = controller.restore_topic(id, name.clone()).await?;
-    shared.see(index, context.deadline).await;
+    let id = call.shared.feed.with_image(|image| find(image, &old, wanted))?;
+    let changing = call.changing([NamedTopic::Name(&name)])?;
+    let index = call.controller().restore_topic(id, name.clone()).await?;
+    call.see(index).await;
     changing.finish();
     Ok(proto::RestoreTopicResponse { name, topic_id: id.to_string() })
 }

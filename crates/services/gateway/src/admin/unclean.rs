@@ -5,12 +5,11 @@ use std::time::Duration;
 use thalweg_metadata_core::Image;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::{LogIndex, PartitionIndex, TopicIdPartition};
 
 use super::cluster::{public_name, references};
-use crate::convert;
-use crate::shared::Shared;
+use crate::convert::{self, Call};
 
 /// Partitions of one call.
 const PARTITIONS_MAX: usize = 1_000;
@@ -19,23 +18,20 @@ const PARTITIONS_MAX: usize = 1_000;
 const ELECTION_TIME_MAX: Duration = Duration::from_secs(30);
 
 pub(super) async fn elect(
-    shared: &Shared,
+    call: &Call,
     request: proto::ElectUncleanLeadersRequest,
-    context: &CallContext,
 ) -> Result<proto::ElectUncleanLeadersResponse, Error> {
     let proto::ElectUncleanLeadersRequest { partitions, validate_only, accept_data_loss } = request;
     convert::some_but_at_most("partitions", partitions.len(), PARTITIONS_MAX)?;
-    if !validate_only && !accept_data_loss {
-        let message = "an unclean election can lose records permanently: preview the loss with \
-             validate_only, then set accept_data_loss";
-        return Err(Error::invalid_request(message).not_applied());
-    }
+    let message = "an unclean election can lose records permanently: preview the loss with \
+                   validate_only, then set accept_data_loss";
+    convert::ensure(validate_only || accept_data_loss, message)?;
     let partitions = references(partitions)?;
-    let controller = shared.controller_for(context, ELECTION_TIME_MAX);
+    let controller = call.controller_within(ELECTION_TIME_MAX);
     let answer =
-        controller.call_unclean_election(&context.caller, &partitions, validate_only).await?;
-    shared.see(LogIndex(answer.index), context.deadline).await;
-    let image = shared.feed.image();
+        controller.call_unclean_election(&call.context.caller, &partitions, validate_only).await?;
+    call.see(LogIndex(answer.index)).await;
+    let image = call.image();
     let elections = answer.partitions.into_iter().map(|it| election(it, &image)).collect();
     Ok(proto::ElectUncleanLeadersResponse { elections })
 }

@@ -4,17 +4,16 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use thalweg_proto::admin::v1 as proto;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use tokio::time::{Instant, sleep_until};
 
 use super::offsets::{self, UNFINISHED_NOTE};
 use super::{describe, lag};
-use crate::convert::Name;
-use crate::shared::Shared;
+use crate::convert::{Call, Name};
 
 /// Pause between two samples of the members.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
@@ -36,27 +35,26 @@ struct Watched {
 }
 
 pub(crate) async fn diagnose(
-    shared: &Shared,
+    call: &Call,
     group: &str,
     time: Duration,
-    context: &CallContext,
 ) -> Result<proto::DiagnoseGroupResponse, Error> {
     let start = Instant::now();
-    let first = lag::visible_lag(shared, group, true, context).await?;
+    let first = lag::visible_lag(call, group, true).await?;
     let mut watched = Watched { first, ..Watched::default() };
     let mut changes = Changes::default();
     let end = start + time;
     while Instant::now() < end {
-        let seen = describe::describe(shared, group, context).await?;
+        let seen = describe::describe(call, group).await?;
         watched.looks += 1;
         watched.unsettled_looks += u32::from(is_unsettled(&seen));
         changes.see(seen);
         sleep_until(end.min(Instant::now() + LOOK_PAUSE)).await;
     }
-    watched.last = lag::lag_with_holders(shared, group, true, context).await?;
+    watched.last = lag::lag_with_holders(call, group, true).await?;
     (watched.time, watched.changes) = (start.elapsed(), changes.count);
     if watched.last.r#type() != proto::GroupType::Share {
-        watched.unfinished = unfinished(shared, group, context).await?;
+        watched.unfinished = unfinished(call, group).await?;
     }
     let diagnoses = rules::judge(&watched);
     Ok(proto::DiagnoseGroupResponse {
@@ -68,12 +66,8 @@ pub(crate) async fn diagnose(
     })
 }
 
-async fn unfinished(
-    shared: &Shared,
-    group: &str,
-    context: &CallContext,
-) -> Result<BTreeMap<Name, i64>, Error> {
-    let committed = offsets::committed(shared, group, None, false, context).await?;
+async fn unfinished(call: &Call, group: &str) -> Result<BTreeMap<Name, i64>, Error> {
+    let committed = offsets::all_starts(call, group).await?.kept;
     let noted = committed.into_iter().filter_map(|(name, kept)| {
         let position = kept.ok()??;
         (position.metadata == UNFINISHED_NOTE).then_some((name, position.offset))
@@ -102,17 +96,15 @@ struct Changes {
 impl Changes {
     fn see(&mut self, now: proto::GroupDescription) {
         if let Some(before) = &self.before {
-            let ids = |group: &proto::GroupDescription| -> BTreeSet<String> {
-                group.members.iter().map(|member| member.member_id.clone()).collect()
-            };
             let shares = |group: &proto::GroupDescription| -> BTreeMap<String, _> {
                 let share = |member: &proto::GroupMember| {
                     (member.member_id.clone(), member.assignment.clone())
                 };
                 group.members.iter().map(share).collect()
             };
-            let has_cause = before.group_epoch != now.group_epoch || ids(before) != ids(&now);
-            let has_moved = shares(before) != shares(&now);
+            let (old, new) = (shares(before), shares(&now));
+            let has_cause = before.group_epoch != now.group_epoch || !old.keys().eq(new.keys());
+            let has_moved = old != new;
             self.count += u32::from(has_cause || (has_moved && !self.is_moving));
             self.is_moving = has_cause || has_moved;
         }

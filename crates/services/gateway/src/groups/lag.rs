@@ -16,15 +16,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, stream};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_routes::{Fetched, OffsetQuery};
-use thalweg_rpc::{CallContext, Error};
+use thalweg_routes::{FetchPartition, Fetched, OffsetQuery};
+use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Describe;
-use thalweg_types::{ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicName};
+use thalweg_types::{ErrorCode, IsolationLevel, Offset};
 
 use super::offsets::Kept;
 use super::{describe, offsets, share};
-use crate::convert::Name;
-use crate::shared::Shared;
+use crate::convert::{Call, Name};
 use crate::short_reads;
 use crate::transactions::blocking;
 
@@ -46,18 +45,17 @@ pub(crate) struct Ends {
 
 /// Like [`visible_lag`], with the transactions that hold back its partitions.
 pub(crate) async fn lag_with_holders(
-    shared: &Shared,
+    call: &Call,
     group: &str,
     with_time: bool,
-    context: &CallContext,
 ) -> Result<proto::GroupLag, Error> {
-    let mut lag = visible_lag(shared, group, with_time, context).await?;
+    let mut lag = visible_lag(call, group, with_time).await?;
     let held = lag.partitions.iter().filter(|row| row.held_records > 0).take(HOLDERS_MAX);
     let places = blocking::places(held.map(|row| (row.topic.as_str(), row.partition)));
-    let mut oldest = blocking::open(shared, places).await.transactions;
+    let mut oldest = blocking::open(call, places).await.transactions;
     oldest.sort_by_cached_key(|one| (one.topic.clone(), one.partition, one.first_offset));
     oldest.dedup_by(|one, other| (&one.topic, one.partition) == (&other.topic, other.partition));
-    let (holders, _) = blocking::with_visible_owners(shared, oldest, context).await;
+    let (holders, _) = blocking::with_visible_owners(call, oldest).await;
     let mut holders: BTreeMap<Name, _> =
         holders.into_iter().map(|one| ((one.topic.clone(), one.partition), one)).collect();
     for row in lag.partitions.iter_mut().filter(|row| row.held_records > 0) {
@@ -68,39 +66,36 @@ pub(crate) async fn lag_with_holders(
 
 /// The lag of one group in the topics that the caller may describe.
 pub(crate) async fn visible_lag(
-    shared: &Shared,
+    call: &Call,
     group: &str,
     with_time: bool,
-    context: &CallContext,
 ) -> Result<proto::GroupLag, Error> {
-    let rights = shared.rights(context)?;
-    lag(shared, group, with_time, |topic| rights.allows(Describe.on_topic(topic)), context).await
+    let rights = call.rights()?;
+    lag(call, group, with_time, |topic| rights.allows(Describe.on_topic(topic))).await
 }
 
 /// The lag of one group in the topics that count.
 pub(crate) async fn lag(
-    shared: &Shared,
+    call: &Call,
     group: &str,
     with_time: bool,
     counts: impl Fn(&str) -> bool,
-    context: &CallContext,
 ) -> Result<proto::GroupLag, Error> {
-    let description = describe::describe(shared, group, context).await?;
-    let queue =
-        (description.r#type() == proto::GroupType::Share).then(|| share::config(shared, group));
+    let description = describe::describe(call, group).await?;
+    let queue = (description.r#type() == proto::GroupType::Share)
+        .then(|| share::config(&call.shared, group));
     let mut readers = readers(&description);
     let mut added = BTreeSet::new();
     let share::Progress { starts: committed, unfinished } = match &queue {
         Some(config) => {
             // All members read all partitions.
             readers.values_mut().for_each(String::clear);
-            let mut progress = share::progress(shared, group, context).await?;
-            share::add_unread(shared, config.start, &mut progress.starts).await;
+            let mut progress = share::progress(call, group).await?;
+            share::add_unread(call, config.start, &mut progress.starts).await;
             progress
         }
         None => {
-            let mut starts =
-                offsets::starts(shared, group, None, &Default::default(), false, context).await?;
+            let mut starts = offsets::all_starts(call, group).await?;
             added = starts.added;
             starts.kept.extend(added.iter().map(|name| (name.clone(), Ok(None))));
             share::Progress { starts: starts.kept, ..Default::default() }
@@ -113,7 +108,7 @@ pub(crate) async fn lag(
     let near = |(name, row): (&Name, &proto::PartitionLag)| {
         (name.clone(), row.committed_offset.unwrap_or(0))
     };
-    let mut ends = ends(shared, rows.iter().map(near).collect()).await;
+    let mut ends = ends(call, rows.iter().map(near).collect()).await;
     if queue.as_ref().is_some_and(|config| config.isolation == IsolationLevel::ReadUncommitted) {
         ends.values_mut().flatten().for_each(|ends| ends.stable = ends.end);
     }
@@ -123,11 +118,11 @@ pub(crate) async fn lag(
         }
     }
     if queue.is_some() {
-        share::add_share_partitions(shared, group, &unfinished, &mut rows).await;
+        share::add_share_partitions(call, group, &unfinished, &mut rows).await;
     }
     if with_time {
         let is_scheduled = queue.as_ref().is_some_and(|config| config.is_scheduled);
-        add_times(shared, &mut rows, &ends, is_scheduled).await;
+        add_times(call, &mut rows, &ends, is_scheduled).await;
     }
     let dead_letter_topic =
         queue.and_then(|config| Some(config.dead_letters?.topic.to_string())).unwrap_or_default();
@@ -158,16 +153,13 @@ fn rows(
     committed: BTreeMap<Name, Kept>,
     readers: &BTreeMap<Name, String>,
 ) -> BTreeMap<Name, proto::PartitionLag> {
-    let mut rows: BTreeMap<Name, proto::PartitionLag> = BTreeMap::new();
     let row = |name: &Name| proto::PartitionLag {
         topic: name.0.clone(),
         partition: name.1,
         member_id: readers.get(name).cloned().unwrap_or_default(),
         ..Default::default()
     };
-    for name in readers.keys() {
-        rows.insert(name.clone(), row(name));
-    }
+    let mut rows = BTreeMap::from_iter(readers.keys().map(|name| (name.clone(), row(name))));
     for (name, kept) in committed {
         let row = rows.entry(name.clone()).or_insert_with(|| row(&name));
         match kept {
@@ -205,7 +197,7 @@ fn view(committed: i64, ends: Ends) -> (IsolationLevel, Offset) {
 
 /// Where logs begin and end. They are looked up by a read near an offset that is probably there.
 pub(crate) async fn ends(
-    shared: &Shared,
+    call: &Call,
     names: Vec<(Name, i64)>,
 ) -> BTreeMap<Name, Result<Ends, Error>> {
     let mut found = BTreeMap::new();
@@ -213,46 +205,32 @@ pub(crate) async fn ends(
     for (name, near) in names {
         match short_reads::at(&name, Offset(near), 1) {
             Ok(position) => wanted.push((name, position)),
-            Err(error) => {
-                found.insert(name, Err(error));
-            }
+            Err(error) => drop(found.insert(name, Err(error))),
         }
     }
     for chunk in wanted.chunks(POSITIONS_PER_CALL) {
         let positions = chunk.iter().map(|(_, position)| position.clone());
-        let call = short_reads::call(positions.collect(), 0, IsolationLevel::ReadUncommitted);
-        match shared.broker.fetch(call).await {
+        let fetch = short_reads::call(positions.collect(), 0, IsolationLevel::ReadUncommitted);
+        let names = chunk.iter().map(|(name, _)| name.clone());
+        match call.shared.broker.fetch(fetch).await {
             Ok(answers) => {
-                for ((name, _), answer) in chunk.iter().zip(answers) {
-                    found.insert(name.clone(), answer.result.map(|fetched| ends_of(&fetched)));
-                }
+                found.extend(names.zip(answers.into_iter().map(|it| it.result.map(ends_of))))
             }
-            Err(error) => {
-                let failed = chunk.iter().map(|(name, _)| (name.clone(), Err(error.clone())));
-                found.extend(failed);
-            }
+            Err(error) => found.extend(names.map(|name| (name, Err(error.clone())))),
         }
     }
-    let gone = wanted.into_iter().filter(|(name, _)| is_out_of_range(&found, name));
-    let looks: Vec<_> =
-        gone.map(|(name, near)| async move {
-            (name, listed_ends(shared, near.topic, near.partition).await)
-        })
-        .collect();
+    let is_gone = |error: &Error| error.code == ErrorCode::OffsetOutOfRange;
+    wanted.retain(|(name, _)| found.get(name).is_some_and(|it| it.as_ref().is_err_and(is_gone)));
+    let look = |(name, near)| async move { (name, listed_ends(call, near).await) };
+    let looks: Vec<_> = wanted.into_iter().map(look).collect();
     found.extend(stream::iter(looks).buffered(LOOKS_IN_FLIGHT_MAX).collect::<Vec<_>>().await);
     found
 }
 
-fn is_out_of_range(found: &BTreeMap<Name, Result<Ends, Error>>, name: &Name) -> bool {
-    matches!(found.get(name), Some(Err(error)) if error.code == ErrorCode::OffsetOutOfRange)
-}
-
-async fn listed_ends(
-    shared: &Shared,
-    topic: TopicName,
-    partition: PartitionIndex,
-) -> Result<Ends, Error> {
-    let ask = |at, isolation| shared.broker.list_offset(topic.clone(), partition, at, isolation);
+async fn listed_ends(call: &Call, near: FetchPartition) -> Result<Ends, Error> {
+    let FetchPartition { topic, partition, .. } = near;
+    let ask =
+        |at, isolation| call.shared.broker.list_offset(topic.clone(), partition, at, isolation);
     let start = ask(OffsetQuery::Earliest, IsolationLevel::ReadUncommitted).await?;
     // The end first: records that arrive between the two calls must not look held back.
     let end = ask(OffsetQuery::Latest, IsolationLevel::ReadUncommitted).await?;
@@ -268,7 +246,7 @@ async fn listed_ends(
     }
 }
 
-fn ends_of(fetched: &Fetched) -> Ends {
+fn ends_of(fetched: Fetched) -> Ends {
     Ends {
         start: fetched.log_start_offset,
         stable: fetched.last_stable_offset,
@@ -280,7 +258,7 @@ fn ends_of(fetched: &Fetched) -> Ends {
 
 /// Lets the lag begin at the first unread record, and adds that record's age. A scheduled record ages from its delivery time.
 async fn add_times(
-    shared: &Shared,
+    call: &Call,
     rows: &mut BTreeMap<Name, proto::PartitionLag>,
     ends: &BTreeMap<Name, Result<Ends, Error>>,
     is_scheduled: bool,
@@ -294,7 +272,7 @@ async fn add_times(
             let first_due = row.queue.as_ref().and_then(|window| window.first_due_offset);
             let from = Offset(committed.max(first_due.unwrap_or(0))).max(ends.start);
             let first = if from < end {
-                short_reads::first_record(shared, name, from, isolation).await
+                short_reads::first_record(&call.shared, name, from, isolation).await
             } else {
                 Ok(short_reads::First::none_before(from))
             };
@@ -338,7 +316,6 @@ fn summed_up(
     });
     proto::GroupLag {
         group_id: description.group_id.clone(),
-        error: None,
         state: description.state,
         r#type: description.r#type,
         members: members.collect(),

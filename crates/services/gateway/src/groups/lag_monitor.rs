@@ -16,6 +16,7 @@ use thalweg_types::Caller;
 use tokio::time::{Instant, sleep};
 
 use super::{describe, lag};
+use crate::convert::Call;
 use crate::metrics::group_lag::{Labels, TopicLag};
 use crate::shared::Shared;
 
@@ -61,8 +62,9 @@ pub(crate) async fn run(shared: Arc<Shared>, interval: Duration) {
         }
         let deadline = Deadline::at(Instant::now() + LOOK_TIME_MAX);
         let context = CallContext::new(Arc::new(Caller::local()), deadline);
+        let call = Call { shared: Arc::clone(&shared), context };
         // A look decodes what the groups' members have sent, which must not be able to end the node.
-        let Ok(looked) = contained(Box::pin(look(&shared, &mut rotation, &context))).await else {
+        let Ok(looked) = contained(Box::pin(look(&call, &mut rotation))).await else {
             continue;
         };
         match looked {
@@ -74,14 +76,13 @@ pub(crate) async fn run(shared: Arc<Shared>, interval: Duration) {
 
 /// The lag of the groups to show, and how many others there are.
 async fn look(
-    shared: &Shared,
+    call: &Call,
     rotation: &mut Rotation,
-    context: &CallContext,
 ) -> Result<(BTreeMap<Labels, TopicLag>, usize), Error> {
-    let listed = describe::list(shared, context).await?.groups;
+    let listed = describe::list(call).await?.items;
     let group_count = listed.len();
     let look_at = |group: proto::GroupListing| async move {
-        let lag = lag::lag(shared, &group.group_id, true, |_| true, context).await;
+        let lag = lag::lag(call, &group.group_id, true, |_| true).await;
         Looked {
             has_members: group.state() != proto::GroupState::Empty,
             id: group.group_id,

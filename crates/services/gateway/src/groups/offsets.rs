@@ -18,8 +18,8 @@ use thalweg_rpc::{CallContext, Deadline, Error};
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{CoordinatorKey, ErrorCode, TopicId, TopicName, Uuid};
 
-use crate::convert::Name;
-use crate::coordinators::{ANSWER_WAIT_MAX, Call, ask, ask_as, error_of, shown, unexpected};
+use crate::convert::{Call, Name};
+use crate::coordinators::{self, ANSWER_WAIT_MAX, ask, ask_as, check, shown, unexpected};
 use crate::shared::Shared;
 
 /// Of commits and look-ups: the last version in which topics go by name, which is what most callers know.
@@ -89,7 +89,8 @@ impl GroupOffset {
     }
 }
 
-/// Commits the offsets that the client is allowed to commit, and returns a result for each partition.
+/// Commits the offsets that the client is allowed to commit, and returns a result for each partition. One that is missing in the
+/// coordinator's answer is an error.
 pub(crate) async fn commit(
     shared: &Shared,
     group: &str,
@@ -116,59 +117,35 @@ pub(crate) async fn commit_by_id(
         let checked = rights.check(Read.on_topic(&name.0));
         checked.map_err(|refusal| results.insert(name.clone(), Err(refusal.into()))).is_ok()
     });
-    if !positions.is_empty() {
-        results
-            .extend(send_commit(shared, group, client, member, (positions, ids), deadline).await?);
+    if positions.is_empty() {
+        return Ok(results);
     }
-    Ok(results)
-}
-
-/// Partitions that are missing in the coordinator's answer are errors.
-async fn send_commit(
-    shared: &Shared,
-    group: &str,
-    client: ClientRef,
-    member: Member,
-    (positions, ids): (BTreeMap<Name, GroupOffset>, &TopicIds),
-    deadline: Deadline,
-) -> Result<BTreeMap<Name, Result<(), Error>>, Error> {
     let names: Vec<Name> = positions.keys().cloned().collect();
-    let mut request = commit_request(group, member, positions);
-    request.topics.iter_mut().for_each(|topic| topic.topic_id = ids.of(topic.name.as_str()));
-    let call = Call {
-        key: CoordinatorKey::Group(group),
-        client,
-        request: request.into(),
-        version: ids.version(),
-    };
-    let wait_max = ANSWER_WAIT_MAX.min(deadline.remaining());
-    let answer = ask_as(shared, call, wait_max).await?;
-    let Response::OffsetCommit(response) = answer.response else { return Err(unexpected()) };
+    let request = commit_request(group, member, positions, ids).into();
+    let key = CoordinatorKey::Group(group);
+    let call = coordinators::Call { key, client, request, version: ids.version() };
+    let answer = ask_as(shared, call, ANSWER_WAIT_MAX.min(deadline.remaining())).await?;
+    let Response::OffsetCommit(response) = &answer.response else { return Err(unexpected()) };
     let mut told: BTreeMap<Name, i16> = BTreeMap::new();
-    for topic in response.topics {
+    for topic in &response.topics {
         let name = ids.name(topic.name.as_str(), topic.topic_id);
-        for partition in topic.partitions {
+        for partition in &topic.partitions {
             told.insert((name.clone(), partition.partition_index), partition.error_code);
         }
     }
-    let result_of = |name: Name| {
-        let result = match told.get(&name) {
-            None => Err(unexpected()),
-            Some(code) => match error_of(*code, None, &refusal(group, &name)) {
-                None => Ok(()),
-                Some(error) if answer.may_be_applied => Err(error.outcome_unknown()),
-                Some(error) => Err(error),
-            },
-        };
-        (name, result)
-    };
-    Ok(names.into_iter().map(result_of).collect())
+    for name in names {
+        let code = told.get(&name).ok_or_else(unexpected);
+        let result = code.and_then(|code| check(*code, None, &refusal(group, &name)));
+        results.insert(name, result.map_err(|error| answer.with_outcome(error)));
+    }
+    Ok(results)
 }
 
 fn commit_request(
     group: &str,
     member: Member,
     positions: BTreeMap<Name, GroupOffset>,
+    ids: &TopicIds,
 ) -> OffsetCommitRequest {
     let mut topics: Vec<OffsetCommitRequestTopic> = Vec::new();
     for ((topic, partition), position) in positions {
@@ -181,9 +158,9 @@ fn commit_request(
         match topics.last_mut() {
             Some(last) if last.name == topic.as_str() => last.partitions.push(partition),
             _ => topics.push(OffsetCommitRequestTopic {
+                topic_id: ids.of(&topic),
                 name: topic.into(),
                 partitions: vec![partition],
-                ..Default::default()
             }),
         }
     }
@@ -212,6 +189,10 @@ pub(crate) async fn committed(
     Ok(starts(shared, group, names, &TopicIds::default(), require_stable, context).await?.kept)
 }
 
+pub(super) async fn all_starts(call: &Call, group: &str) -> Result<Starts, Error> {
+    starts(&call.shared, group, None, &TopicIds::default(), false, &call.context).await
+}
+
 /// Like [`committed`], with the added partitions.
 pub(crate) async fn starts(
     shared: &Shared,
@@ -235,11 +216,9 @@ pub(crate) async fn starts(
         ask(shared, CoordinatorKey::Group(group), request, ids.version(), context).await?.response;
     let Response::OffsetFetch(mut response) = response else { return Err(unexpected()) };
     let Some(answer) = response.groups.pop() else { return Err(unexpected()) };
-    if let Some(error) = error_of(answer.error_code, None, &format!("offsets of group {group:?}")) {
-        // An unknown group has committed nothing.
-        if error.code != ErrorCode::GroupIdNotFound {
-            return Err(error);
-        }
+    // An unknown group has committed nothing.
+    if answer.error_code != ErrorCode::GroupIdNotFound.code() {
+        check(answer.error_code, None, &format!("offsets of group {group:?}"))?;
     }
     let mut kept: BTreeMap<Name, Kept> =
         names.into_iter().flatten().map(|name| (name, Ok(None))).collect();
@@ -260,11 +239,8 @@ pub(crate) async fn starts(
                 leader_epoch: partition.committed_leader_epoch,
                 metadata: partition.metadata.map(|text| text.to_string()).unwrap_or_default(),
             };
-            let found = match error_of(partition.error_code, why, &what) {
-                Some(error) => Err(error),
-                None => Ok((position.offset >= 0).then_some(position)),
-            };
-            kept.insert(name, found);
+            let checked = check(partition.error_code, why, &what);
+            kept.insert(name, checked.map(|()| (position.offset >= 0).then_some(position)));
         }
     }
     Ok(Starts { kept, added })
@@ -283,20 +259,19 @@ fn fetch_topics(names: Vec<Name>, ids: &TopicIds) -> Vec<OffsetFetchRequestTopic
 
 /// Deletes committed offsets, and returns a result for each partition.
 pub(crate) async fn delete(
-    shared: &Shared,
+    call: &Call,
     group: &str,
     topic: &TopicName,
     partitions: BTreeSet<i32>,
-    context: &CallContext,
 ) -> Result<BTreeMap<i32, Result<(), Error>>, Error> {
     let named = |partition_index| OffsetDeleteRequestPartition { partition_index };
     let (name, partitions) = (topic.as_str().into(), partitions.into_iter().map(named).collect());
     let topics = vec![OffsetDeleteRequestTopic { name, partitions }];
     let (key, request) =
         (CoordinatorKey::Group(group), OffsetDeleteRequest { group_id: group.into(), topics });
-    let answer = ask(shared, key, request, DELETE_VERSION, context).await?;
+    let answer = call.ask(key, request, DELETE_VERSION).await?;
     let Response::OffsetDelete(response) = &answer.response else { return Err(unexpected()) };
-    let check = |code: i16| {
+    let result = |code: i16| {
         let why = match ErrorCode::from_code(code) {
             Some(ErrorCode::GroupSubscribedToTopic) => "a member is subscribed to the topic",
             Some(ErrorCode::NonEmptyGroup) => "it has members that are not consumers",
@@ -305,9 +280,9 @@ pub(crate) async fn delete(
             _ => "",
         };
         let what = format!("cannot delete the offsets of {topic} for {}", shown(key));
-        error_of(code, Some(why), &what).map_or(Ok(()), |error| Err(answer.with_outcome(error)))
+        check(code, Some(why), &what).map_err(|error| answer.with_outcome(error))
     };
-    check(response.error_code)?;
+    result(response.error_code)?;
     let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-    Ok(partitions.map(|one| (one.partition_index, check(one.error_code))).collect())
+    Ok(partitions.map(|one| (one.partition_index, result(one.error_code))).collect())
 }

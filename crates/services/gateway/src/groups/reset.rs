@@ -9,17 +9,15 @@ use futures_util::{StreamExt as _, stream};
 use thalweg_kafka_cluster::SHARE_GROUPS_OFF;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::OffsetQuery;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::access::Operation::{Describe, Read};
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, Timestamp};
 
 use super::lag::{Ends, ends};
 use super::offsets::{GroupOffset, Member, Starts};
 use super::{describe, offsets, share};
-use crate::convert;
-use crate::convert::Name;
+use crate::convert::{self, Call, Name};
 use crate::coordinators::{non_member, unexpected};
-use crate::shared::{Shared, unknown_topic};
 use proto::reset_group_offsets_request::To;
 
 const LOOKUPS_IN_FLIGHT_MAX: usize = 16;
@@ -31,19 +29,18 @@ const NAMED_MEMBERS_MAX: usize = 3;
 type Row = proto::ResetPartition;
 
 pub(crate) async fn reset(
-    shared: &Shared,
+    call: &Call,
     request: proto::ResetGroupOffsetsRequest,
     to: To,
-    context: &CallContext,
 ) -> Result<proto::ResetGroupOffsetsResponse, Error> {
     let proto::ResetGroupOffsetsRequest { group_id, scopes, dry_run, share_group, .. } = request;
     let group = group_id.as_str();
-    let rights = shared.rights(context)?;
+    let rights = call.rights()?;
     scopes.iter().try_for_each(|scope| rights.check(Read.on_topic(&scope.topic)))?;
-    let is_share_group = match check_empty(shared, group, context).await? {
+    let is_share_group = match check_empty(call, group).await? {
         proto::GroupType::Share => true,
         _ if !share_group => false,
-        proto::GroupType::Unspecified if shared.feed.image().has_share_groups() => true,
+        proto::GroupType::Unspecified if call.image().has_share_groups() => true,
         proto::GroupType::Unspecified => {
             return Err(Error::new(ErrorCode::UnsupportedVersion, SHARE_GROUPS_OFF).not_applied());
         }
@@ -53,10 +50,9 @@ pub(crate) async fn reset(
         }
     };
     let mut committed = if is_share_group {
-        share::progress(shared, group, context).await?.starts
+        share::progress(call, group).await?.starts
     } else {
-        let Starts { mut kept, added } =
-            offsets::starts(shared, group, None, &Default::default(), false, context).await?;
+        let Starts { mut kept, added } = offsets::all_starts(call, group).await?;
         // An added partition that is left out would be read from its beginning. It has no offset to shift, though.
         if !matches!(to, To::Shift(_)) {
             kept.extend(added.into_iter().map(|name| (name, Ok(None))));
@@ -69,40 +65,34 @@ pub(crate) async fn reset(
     let names = if scopes.is_empty() {
         committed.keys().cloned().collect()
     } else {
-        in_scope(shared, scopes)?
+        in_scope(call, scopes)?
     };
     let previous = |name: &Name| match committed.get(name) {
         Some(Ok(Some(position))) => Some(position.offset),
         _ => None,
     };
     let near = names.iter().map(|name| (name.clone(), previous(name).unwrap_or(0))).collect();
-    let ends = ends(shared, near).await;
-    let rows: Vec<_> = names
-        .into_iter()
-        .map(|name| {
-            let (ends, previous) = (ends.get(&name).cloned(), previous(&name));
-            async move {
-                let target = match ends.unwrap_or_else(|| Err(unexpected())) {
-                    Ok(ends) => target(shared, &name, to, previous, ends).await,
-                    Err(error) => Err(error),
-                };
-                row(name, previous, target)
-            }
-        })
-        .collect();
-    let rows = stream::iter(rows).buffered(LOOKUPS_IN_FLIGHT_MAX).collect::<Vec<Row>>().await;
-    let partitions =
-        if dry_run { rows } else { commit(shared, (group, is_share_group), rows, context).await? };
+    let ends = ends(call, near).await;
+    let rows = names.into_iter().map(|name| {
+        let (ends, previous) = (ends.get(&name), previous(&name));
+        async move {
+            let target = target(call, &name, to, previous, ends).await;
+            let ((topic, partition), offset) = (name, *target.as_ref().unwrap_or(&0));
+            let error = convert::detail(target);
+            Row { topic, partition, previous_offset: previous, offset, error }
+        }
+    });
+    let rows: Vec<_> = rows.collect();
+    let mut partitions: Vec<_> = stream::iter(rows).buffered(LOOKUPS_IN_FLIGHT_MAX).collect().await;
+    if !dry_run {
+        commit(call, group, is_share_group, &mut partitions).await?;
+    }
     Ok(proto::ResetGroupOffsetsResponse { partitions, filtered })
 }
 
 /// Checks that the group has no members, and returns its type. A group that does not exist passes, so offsets can be set in advance.
-async fn check_empty(
-    shared: &Shared,
-    group: &str,
-    context: &CallContext,
-) -> Result<proto::GroupType, Error> {
-    let (group_type, members) = match describe::describe(shared, group, context).await {
+async fn check_empty(call: &Call, group: &str) -> Result<proto::GroupType, Error> {
+    let (group_type, members) = match describe::describe(call, group).await {
         Ok(description) => (description.r#type(), description.members),
         Err(error) if error.code == ErrorCode::GroupIdNotFound => {
             return Ok(proto::GroupType::Unspecified);
@@ -119,16 +109,12 @@ async fn check_empty(
     let named: Vec<_> = named.collect();
     let more = members.len() - named.len();
     let and_more = if more > 0 { format!(" and {more} more") } else { String::new() };
-    let message = format!(
-        "group {:?} has {} members ({}{and_more}): stop them first",
-        convert::shown(group),
-        members.len(),
-        named.join(", "),
-    );
+    let (group, count, named) = (describe::what(group), members.len(), named.join(", "));
+    let message = format!("{group} has {count} members ({named}{and_more}): stop them first");
     Err(Error::new(ErrorCode::NonEmptyGroup, message).not_applied())
 }
 
-fn in_scope(shared: &Shared, scopes: Vec<proto::ResetScope>) -> Result<BTreeSet<Name>, Error> {
+fn in_scope(call: &Call, scopes: Vec<proto::ResetScope>) -> Result<BTreeSet<Name>, Error> {
     let mut names = BTreeSet::new();
     let mut topics = BTreeSet::new();
     for scope in scopes {
@@ -136,8 +122,7 @@ fn in_scope(shared: &Shared, scopes: Vec<proto::ResetScope>) -> Result<BTreeSet<
         if !topics.insert(topic.clone()) {
             return Err(Error::invalid_request(format!("topic {topic} is listed twice")));
         }
-        let count =
-            i32::try_from(shared.partition_count(&topic)?).map_err(|_| unknown_topic(&topic))?;
+        let count = call.shared.partition_count(&topic)?.cast_signed();
         if scope.partitions.is_empty() {
             names.extend((0..count).map(|partition| (scope.topic.clone(), partition)));
         }
@@ -157,48 +142,38 @@ fn in_scope(shared: &Shared, scopes: Vec<proto::ResetScope>) -> Result<BTreeSet<
 
 /// The new offset of one partition, which is always within its log.
 async fn target(
-    shared: &Shared,
+    call: &Call,
     (topic, partition): &Name,
     to: To,
     previous: Option<i64>,
-    ends: Ends,
+    ends: Option<&Result<Ends, Error>>,
 ) -> Result<i64, Error> {
+    let ends = ends.ok_or_else(unexpected)?.clone()?;
     let wanted = match to {
         To::Earliest(_) => ends.start.0,
         To::Latest(_) => ends.end.0,
         To::Offset(offset) => offset,
-        To::Shift(records) => match previous {
-            Some(previous) => previous.saturating_add(records),
-            None => {
-                let message = "there is no committed offset to shift";
-                return Err(Error::invalid_request(message));
-            }
-        },
+        To::Shift(records) => {
+            let missing = || Error::invalid_request("there is no committed offset to shift");
+            previous.ok_or_else(missing)?.saturating_add(records)
+        }
         To::TimestampMs(timestamp_ms) => {
             let (topic, partition) = (convert::topic_name(topic)?, convert::partition(*partition)?);
             let at = OffsetQuery::Timestamp(Timestamp(timestamp_ms));
             let isolation = IsolationLevel::ReadUncommitted;
-            let found = shared.broker.list_offset(topic, partition, at, isolation).await?;
+            let found = call.shared.broker.list_offset(topic, partition, at, isolation).await?;
             found.map_or(ends.end, |found| found.offset).0
         }
     };
     Ok(Offset(wanted).clamp(ends.start, ends.end).0)
 }
 
-fn row((topic, partition): Name, previous: Option<i64>, target: Result<i64, Error>) -> Row {
-    let row = Row { topic, partition, previous_offset: previous, ..Default::default() };
-    match target {
-        Ok(offset) => Row { offset, ..row },
-        Err(error) => Row { error: Some(error.to_detail()), ..row },
-    }
-}
-
 async fn commit(
-    shared: &Shared,
-    (group, is_share_group): (&str, bool),
-    mut rows: Vec<Row>,
-    context: &CallContext,
-) -> Result<Vec<Row>, Error> {
+    call: &Call,
+    group: &str,
+    is_share_group: bool,
+    rows: &mut [Row],
+) -> Result<(), Error> {
     for chunk in rows.chunks_mut(PARTITIONS_PER_COMMIT) {
         let positions: BTreeMap<Name, GroupOffset> = chunk
             .iter()
@@ -209,17 +184,11 @@ async fn commit(
             continue;
         }
         let results = if is_share_group {
-            share::reset(shared, group, positions, context).await?
+            share::reset(call, group, positions).await?
         } else {
-            offsets::commit(
-                shared,
-                group,
-                non_member(context),
-                Member::default(),
-                positions,
-                context.deadline,
-            )
-            .await?
+            let (client, deadline) = (non_member(&call.context), call.context.deadline);
+            offsets::commit(&call.shared, group, client, Member::default(), positions, deadline)
+                .await?
         };
         for row in chunk {
             let name = (row.topic.clone(), row.partition);
@@ -228,7 +197,7 @@ async fn commit(
             }
         }
     }
-    Ok(rows)
+    Ok(())
 }
 
 /// Translates UNKNOWN_MEMBER_ID, which a coordinator returns when a non-member commits for a group that has members.

@@ -12,7 +12,7 @@ use thalweg_kafka::messages::{
 use thalweg_metadata_core::config::value_of_group;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::OffsetQuery;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_share_core::ShareConfig;
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{
@@ -21,10 +21,10 @@ use thalweg_types::{
 };
 
 use super::by_topic;
-use super::describe::{state, what};
+use super::describe::{check, state, what};
 use super::offsets::{GroupOffset, Kept};
-use crate::convert::Name;
-use crate::coordinators::{ask, error_of, unexpected};
+use crate::convert::{Call, Name};
+use crate::coordinators::unexpected;
 use crate::shared::Shared;
 
 /// How far a share group has come in the partitions in which it has a position.
@@ -40,13 +40,9 @@ pub(crate) fn config(shared: &Shared, group: &str) -> ShareConfig {
     shared.feed.with_image(|image| ShareConfig::of(|name| value_of_group(image, &group, name)))
 }
 
-pub(super) async fn describe(
-    shared: &Shared,
-    group: &str,
-    context: &CallContext,
-) -> Result<proto::GroupDescription, Error> {
+pub(super) async fn describe(call: &Call, group: &str) -> Result<proto::GroupDescription, Error> {
     let request = ShareGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
-    let answer = ask(shared, CoordinatorKey::Group(group), request, 1, context).await?;
+    let answer = call.ask(CoordinatorKey::Group(group), request, 1).await?;
     let Response::ShareGroupDescribe(mut answer) = answer.response else {
         return Err(unexpected());
     };
@@ -54,7 +50,6 @@ pub(super) async fn describe(
     check(found.error_code, found.error_message.as_deref(), group)?;
     Ok(proto::GroupDescription {
         group_id: group.to_owned(),
-        error: None,
         r#type: proto::GroupType::Share.into(),
         state: state(&found.group_state).into(),
         assignor: found.assignor_name.to_string(),
@@ -65,21 +60,11 @@ pub(super) async fn describe(
     })
 }
 
-pub(super) async fn progress(
-    shared: &Shared,
-    group: &str,
-    context: &CallContext,
-) -> Result<Progress, Error> {
+pub(super) async fn progress(call: &Call, group: &str) -> Result<Progress, Error> {
     let groups =
         vec![describe_share_group_offsets::AskedGroup { group_id: group.into(), topics: None }];
-    let answer = ask(
-        shared,
-        CoordinatorKey::Group(group),
-        DescribeShareGroupOffsetsRequest { groups },
-        1,
-        context,
-    )
-    .await?;
+    let request = DescribeShareGroupOffsetsRequest { groups };
+    let answer = call.ask(CoordinatorKey::Group(group), request, 1).await?;
     let Response::DescribeShareGroupOffsets(mut answer) = answer.response else {
         return Err(unexpected());
     };
@@ -97,12 +82,8 @@ pub(super) async fn progress(
 }
 
 /// Adds the start offsets of partitions that no member has fetched yet. With `latest` they are left out, because they have no lag.
-pub(super) async fn add_unread(
-    shared: &Shared,
-    start: ShareStart,
-    starts: &mut BTreeMap<Name, Kept>,
-) {
-    let (image, now) = (shared.feed.image(), shared.clock.now());
+pub(super) async fn add_unread(call: &Call, start: ShareStart, starts: &mut BTreeMap<Name, Kept>) {
+    let (image, now) = (call.image(), call.shared.clock.now());
     let topics: BTreeSet<_> = starts.keys().map(|(topic, _)| topic.clone()).collect();
     for topic in topics.iter().filter_map(|name| image.topic(name)) {
         for &partition in topic.partitions.keys() {
@@ -116,7 +97,8 @@ pub(super) async fn add_unread(
                     let time = Timestamp(now.0.saturating_sub_unsigned(ms).max(0));
                     let (name, query) = (topic.name.clone(), OffsetQuery::Timestamp(time));
                     let isolation = IsolationLevel::ReadUncommitted;
-                    let found = shared.broker.list_offset(name, partition, query, isolation).await;
+                    let found =
+                        call.shared.broker.list_offset(name, partition, query, isolation).await;
                     found.map(|found| Some(found?.offset.0)).transpose()
                 }
             };
@@ -129,12 +111,12 @@ pub(super) async fn add_unread(
 
 /// Takes the finished and the delayed records out of the rows' lag, and adds what the leaders know.
 pub(super) async fn add_share_partitions(
-    shared: &Shared,
+    call: &Call,
     group: &str,
     unfinished: &BTreeMap<Name, i64>,
     rows: &mut BTreeMap<Name, proto::PartitionLag>,
 ) {
-    let image = shared.feed.image();
+    let image = call.image();
     let place = |(topic, index): &Name| {
         Some(TopicIdPartition {
             topic_id: image.topic(topic)?.id,
@@ -148,7 +130,7 @@ pub(super) async fn add_share_partitions(
             .map(|lag| unfinished.get(name).map_or(lag, |unfinished| lag.min(*unfinished)));
         if row.lag_records() > 0 { &mut behind } else { &mut current }.extend(place(name));
     }
-    let (brokers, group) = (shared.broker.routed(), group.into());
+    let (brokers, group) = (call.shared.broker.routed(), group.into());
     let (mut windows, others) = tokio::join!(
         brokers.describe_windows(&group, &behind, true),
         brokers.describe_windows(&group, &current, false),
@@ -167,12 +149,11 @@ pub(super) async fn add_share_partitions(
 
 /// Sets the positions in the topics that the caller may read, and returns a result for each partition.
 pub(super) async fn reset(
-    shared: &Shared,
+    call: &Call,
     group: &str,
     positions: BTreeMap<Name, GroupOffset>,
-    context: &CallContext,
 ) -> Result<BTreeMap<Name, Result<(), Error>>, Error> {
-    let (rights, mut results) = (shared.rights(context)?, BTreeMap::new());
+    let (rights, mut results) = (call.rights()?, BTreeMap::new());
     let mut topics = BTreeMap::<_, Vec<_>>::new();
     for (name, position) in positions {
         match rights.check(Read.on_topic(&name.0)) {
@@ -188,7 +169,7 @@ pub(super) async fn reset(
         .map(|(name, partitions)| alter::AskedTopic { topic_name: name.into(), partitions });
     let request =
         AlterShareGroupOffsetsRequest { group_id: group.into(), topics: topics.collect() };
-    let answer = ask(shared, CoordinatorKey::Group(group), request, 0, context).await?;
+    let answer = call.ask(CoordinatorKey::Group(group), request, 0).await?;
     let Response::AlterShareGroupOffsets(response) = &answer.response else {
         return Err(unexpected());
     };
@@ -205,13 +186,12 @@ pub(super) async fn reset(
 
 /// A share group's offsets can be deleted only for a whole topic.
 pub(crate) async fn delete_offsets(
-    shared: &Shared,
+    call: &Call,
     group: &str,
     topic: &TopicName,
     partitions: BTreeSet<i32>,
-    context: &CallContext,
 ) -> Result<BTreeMap<i32, Result<(), Error>>, Error> {
-    if !partitions.iter().copied().eq(0..shared.partition_count(topic)?.cast_signed()) {
+    if !partitions.iter().copied().eq(0..call.shared.partition_count(topic)?.cast_signed()) {
         return Err(Error::invalid_request(format!(
             "{} is a share group, which can forget only all partitions of a topic",
             what(group)
@@ -219,7 +199,7 @@ pub(crate) async fn delete_offsets(
     }
     let topics = vec![delete_share_group_offsets::AskedTopic { topic_name: topic.into() }];
     let request = DeleteShareGroupOffsetsRequest { group_id: group.into(), topics };
-    let answer = ask(shared, CoordinatorKey::Group(group), request, 0, context).await?;
+    let answer = call.ask(CoordinatorKey::Group(group), request, 0).await?;
     let Response::DeleteShareGroupOffsets(response) = &answer.response else {
         return Err(unexpected());
     };
@@ -245,8 +225,4 @@ fn member(member: share_group_describe::Member) -> proto::GroupMember {
         assignment,
         ..Default::default()
     }
-}
-
-fn check(code: i16, message: Option<&str>, group: &str) -> Result<(), Error> {
-    error_of(code, message, &what(group)).map_or(Ok(()), Err)
 }

@@ -6,36 +6,29 @@ use thalweg_kafka::messages::streams_group_describe::{DescribedGroup, Member, Ta
 use thalweg_kafka::messages::{Response, StreamsGroupDescribeRequest};
 use thalweg_metadata_core::Image;
 use thalweg_proto::admin::v1 as proto;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::CoordinatorKey;
 
 use super::by_topic;
-use super::describe::{state, what};
-use crate::coordinators::{ask, error_of, unexpected};
-use crate::shared::Shared;
+use super::describe::{check, state};
+use crate::convert::Call;
+use crate::coordinators::unexpected;
 
 const DESCRIBE_VERSION: i16 = 1;
 
 /// For each subtopology, the topics that it reads, with their numbers of partitions.
 type Inputs<'a> = BTreeMap<&'a str, Vec<(&'a str, i32)>>;
 
-pub(super) async fn describe(
-    shared: &Shared,
-    group: &str,
-    context: &CallContext,
-) -> Result<proto::GroupDescription, Error> {
+pub(super) async fn describe(call: &Call, group: &str) -> Result<proto::GroupDescription, Error> {
     let request =
         StreamsGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
-    let answer =
-        ask(shared, CoordinatorKey::Group(group), request, DESCRIBE_VERSION, context).await?;
+    let answer = call.ask(CoordinatorKey::Group(group), request, DESCRIBE_VERSION).await?;
     let Response::StreamsGroupDescribe(mut answer) = answer.response else {
         return Err(unexpected());
     };
     let found = answer.groups.pop().ok_or_else(unexpected)?;
-    if let Some(error) = error_of(found.error_code, found.error_message.as_deref(), &what(group)) {
-        return Err(error);
-    }
-    let inputs = inputs(&found, &shared.feed.image());
+    check(found.error_code, found.error_message.as_deref(), group)?;
+    let inputs = inputs(&found, &call.image());
     let topics: BTreeSet<&str> = found.topics().map(|topic| topic.as_str()).collect();
     Ok(proto::GroupDescription {
         group_id: group.to_owned(),

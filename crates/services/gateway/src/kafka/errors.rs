@@ -2,7 +2,7 @@
 
 use thalweg_metadata_core::Image;
 use thalweg_rpc::Error;
-use thalweg_types::{ErrorCode, Outcome, TopicId, TopicName, Uuid};
+use thalweg_types::{ErrorCode, Outcome, PartitionIndex, TopicId, TopicName, TopicPartition, Uuid};
 
 /// A topic as the version of the request names it.
 #[derive(Debug, Clone, Copy)]
@@ -27,6 +27,17 @@ impl TopicRef<'_> {
             Self::Id(id) => (image.topic_by_id(TopicId(id)), ErrorCode::UnknownTopicId),
         };
         found.map(|topic| topic.name.clone()).ok_or(unknown)
+    }
+
+    /// One of its partitions, if that exists.
+    pub(super) fn partition(
+        self,
+        image: &Image,
+        partition: PartitionIndex,
+    ) -> Result<TopicPartition, ErrorCode> {
+        let topic = self.find(image)?;
+        image.partition(topic.as_str(), partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        Ok(TopicPartition { topic, partition })
     }
 }
 

@@ -11,7 +11,7 @@ use thalweg_kafka::messages::fetch::PartitionData;
 use thalweg_kafka::messages::{FetchRequest, FetchResponse};
 use thalweg_routes::kafka::{divergence, partition_data, refused_partition};
 use thalweg_routes::{BrokerPort as _, FetchCall, FetchPartition, Resting, Target};
-use thalweg_types::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, TopicId, TopicPartition};
+use thalweg_types::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, TopicId};
 use tokio::time::Instant;
 
 use super::KafkaBackend;
@@ -107,14 +107,8 @@ fn resolve(backend: &KafkaBackend, context: &RequestContext, session: &mut Sessi
             Topic::Name(name) => TopicRef::Name(name),
             Topic::Id(id) => TopicRef::Id(*id),
         };
-        let found = check(topic).and_then(|()| named.find(&image));
-        *target = found.and_then(|name| match image.partition(name.as_str(), partition) {
-            Some(_) => {
-                let at = TopicPartition { topic: name, partition };
-                Ok(Target { at, topic_id: named.id() })
-            }
-            None => Err(ErrorCode::UnknownTopicOrPartition),
-        });
+        let found = check(topic).and_then(|()| named.partition(&image, partition));
+        *target = found.map(|at| Target { at, topic_id: named.id() });
     });
 }
 

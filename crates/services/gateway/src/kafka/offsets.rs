@@ -53,10 +53,7 @@ pub(super) async fn list_offsets(
         listed_partition(wanted.partition_index, found, version)
     });
     let topic = |(name, partitions)| ListOffsetsTopicResponse { name, partitions };
-    ListOffsetsResponse {
-        topics: answers.await.into_iter().map(topic).collect(),
-        ..Default::default()
-    }
+    ListOffsetsResponse { topics: answers.await.map(topic).collect(), ..Default::default() }
 }
 
 async fn listed(
@@ -87,12 +84,10 @@ pub(super) async fn offset_for_leader_epoch(
 ) -> OffsetForLeaderEpochResponse {
     let until = Instant::now() + ANSWER_TIME_MAX;
     let wanted = request.topics.into_iter().map(|topic| (topic.topic, topic.partitions));
-    let answers = each(wanted.collect(), |name, wanted| async move {
-        epoch_end(backend, &name, &wanted, until).await
-    });
+    let answers = each(wanted.collect(), |name, wanted| epoch_end(backend, name, wanted, until));
     let topic = |(topic, partitions)| OffsetForLeaderTopicResult { topic, partitions };
     OffsetForLeaderEpochResponse {
-        topics: answers.await.into_iter().map(topic).collect(),
+        topics: answers.await.map(topic).collect(),
         ..Default::default()
     }
 }
@@ -100,13 +95,13 @@ pub(super) async fn offset_for_leader_epoch(
 /// An epoch that the log knows nothing of is no error: epoch and offset are then -1.
 async fn epoch_end(
     backend: &KafkaBackend,
-    topic: &str,
-    wanted: &OffsetForLeaderPartition,
+    topic: KafkaString,
+    wanted: OffsetForLeaderPartition,
     until: Instant,
 ) -> EpochEndOffset {
     let partition = wanted.partition;
     let end = async {
-        let at = find(backend, topic, partition)?;
+        let at = find(backend, &topic, partition)?;
         let epoch = LeaderEpoch(wanted.leader_epoch);
         let reader_epoch = LeaderEpoch(wanted.current_leader_epoch);
         let end = backend.parts.brokers.find_epoch_end(at, epoch, reader_epoch);
@@ -133,25 +128,22 @@ pub(super) async fn delete_records(
     let wait = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let until = Instant::now() + ANSWER_TIME_MAX.max(wait);
     let wanted = request.topics.into_iter().map(|topic| (topic.name, topic.partitions));
-    let answers = each(wanted.collect(), |name, wanted| async move {
-        deleted(backend, &name, &wanted, (wait, until)).await
-    });
+    let answers =
+        each(wanted.collect(), |name, wanted| deleted(backend, name, wanted, wait, until));
     let topic = |(name, partitions)| DeleteRecordsTopicResult { name, partitions };
-    DeleteRecordsResponse {
-        topics: answers.await.into_iter().map(topic).collect(),
-        ..Default::default()
-    }
+    DeleteRecordsResponse { topics: answers.await.map(topic).collect(), ..Default::default() }
 }
 
 async fn deleted(
     backend: &KafkaBackend,
-    topic: &str,
-    wanted: &DeleteRecordsPartition,
-    (wait, until): (Duration, Instant),
+    topic: KafkaString,
+    wanted: DeleteRecordsPartition,
+    wait: Duration,
+    until: Instant,
 ) -> DeleteRecordsPartitionResult {
     let partition_index = wanted.partition_index;
     let log_start = async {
-        let at = find(backend, topic, partition_index)?;
+        let at = find(backend, &topic, partition_index)?;
         let deleted = backend.parts.brokers.delete_records(at, Offset(wanted.offset), wait);
         in_time(until, deleted).await.map_err(|error| write_code(&error))
     };
@@ -168,7 +160,7 @@ async fn deleted(
 async fn each<W, F: Future>(
     topics: Vec<(KafkaString, Vec<W>)>,
     ask: impl Fn(KafkaString, W) -> F,
-) -> Vec<(KafkaString, Vec<F::Output>)> {
+) -> impl Iterator<Item = (KafkaString, Vec<F::Output>)> {
     let shape = |(name, wanted): &(KafkaString, Vec<W>)| (name.clone(), wanted.len());
     let shapes: Vec<_> = topics.iter().map(shape).collect();
     let partitions = topics.into_iter().flat_map(|(name, wanted)| {
@@ -177,8 +169,7 @@ async fn each<W, F: Future>(
     let asked = partitions.map(|(name, partition)| ask(name, partition));
     let answers: Vec<_> = stream::iter(asked).buffered(ASKED_AT_ONCE).collect().await;
     let mut answers = answers.into_iter();
-    let topic = |(name, count)| (name, answers.by_ref().take(count).collect());
-    shapes.into_iter().map(topic).collect()
+    shapes.into_iter().map(move |(name, count)| (name, answers.by_ref().take(count).collect()))
 }
 
 pub(super) async fn in_time<T>(
@@ -190,11 +181,5 @@ pub(super) async fn in_time<T>(
 
 /// The partition of a request, if it exists.
 fn find(backend: &KafkaBackend, topic: &str, index: i32) -> Result<TopicPartition, ErrorCode> {
-    let image = backend.parts.feed.image();
-    let topic = TopicRef::Name(topic).find(&image)?;
-    let partition = PartitionIndex(index);
-    match image.partition(topic.as_str(), partition) {
-        Some(_) => Ok(TopicPartition { topic, partition }),
-        None => Err(ErrorCode::UnknownTopicOrPartition),
-    }
+    TopicRef::Name(topic).partition(&backend.parts.feed.image(), PartitionIndex(index))
 }

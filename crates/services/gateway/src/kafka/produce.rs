@@ -89,11 +89,8 @@ fn check(
     data: PartitionProduceData,
     (acks, timeout, transaction): (Acks, Duration, Option<Transaction>),
 ) -> Result<ProduceCall, Error> {
-    let refused = |code: ErrorCode| Err(Error::from(code).not_applied());
-    let topic = match topic {
-        Ok(topic) => topic.clone(),
-        Err(code) => return refused(*code),
-    };
+    let refused = |code: ErrorCode| Error::from(code).not_applied();
+    let topic = topic.clone().map_err(refused)?;
     // Brokers take this topic's batches from gateways, which write their own events to it.
     if image.is_reserved_topic(topic.as_str()) {
         let message = format!("clients cannot write to the internal topic {topic}");
@@ -101,11 +98,11 @@ fn check(
     }
     let partition = PartitionIndex(data.index);
     if image.partition(topic.as_str(), partition).is_none() {
-        return refused(ErrorCode::UnknownTopicOrPartition);
+        return Err(refused(ErrorCode::UnknownTopicOrPartition));
     }
     let batch = data.records.unwrap_or_default();
     if version < ZSTD_SINCE && is_zstd(&batch) {
-        return refused(ErrorCode::UnsupportedCompressionType);
+        return Err(refused(ErrorCode::UnsupportedCompressionType));
     }
     let acks = kafka_acks(image, topic.as_str(), acks);
     Ok(ProduceCall {

@@ -90,13 +90,10 @@ impl LagMetrics {
                 self.held_jobs.get_or_create(labels).set(jobs.held);
             }
             self.records.get_or_create(labels).set(lag.records);
-            match lag.ms {
-                Some(ms) => {
-                    self.seconds.get_or_create(labels).set(ms as f64 / 1_000.0);
-                }
-                None => {
-                    self.seconds.remove(labels);
-                }
+            if let Some(ms) = lag.ms {
+                self.seconds.get_or_create(labels).set(ms as f64 / 1_000.0);
+            } else {
+                self.seconds.remove(labels);
             }
         }
         self.left_out.set(i64::try_from(left_out).unwrap_or(i64::MAX));

@@ -80,13 +80,10 @@ impl MirrorMetrics {
             ];
             let labels = Labels { topic: topic.name.clone() };
             for (family, value) in self.families().into_iter().zip(values) {
-                match value {
-                    Some(value) => {
-                        family.get_or_create(&labels).set(i64::try_from(value).unwrap_or(i64::MAX));
-                    }
-                    None => {
-                        family.remove(&labels);
-                    }
+                if let Some(value) = value {
+                    family.get_or_create(&labels).set(i64::try_from(value).unwrap_or(i64::MAX));
+                } else {
+                    family.remove(&labels);
                 }
             }
             current.push(labels);

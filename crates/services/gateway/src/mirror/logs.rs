@@ -7,15 +7,14 @@ use futures_util::future::join_all;
 use thalweg_metadata_core::Image;
 use thalweg_proto::internal::broker::v1::broker_client::BrokerClient;
 use thalweg_proto::mirror::v1 as proto;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Describe;
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex};
 use tonic::Status;
 use tonic::transport::Channel;
 
 use super::ITEMS_MAX;
-use crate::convert;
-use crate::shared::Shared;
+use crate::convert::{self, Call};
 
 /// A leader answers from memory. One that is frozen must not hold up the partitions of the others.
 const DESCRIBE_TIME_MAX: Duration = Duration::from_secs(3);
@@ -24,47 +23,42 @@ const DESCRIBE_TIME_MAX: Duration = Duration::from_secs(3);
 const APPEND_TIME_MAX: Duration = Duration::from_secs(15);
 
 pub(super) async fn describe(
-    shared: &Shared,
+    call: &Call,
     request: proto::DescribeLogsRequest,
-    context: &CallContext,
 ) -> Result<proto::DescribeLogsResponse, Error> {
-    let (image, rights) = (shared.feed.image(), shared.rights(context)?);
+    let (image, rights) = (call.image(), call.rights()?);
     let mut topics =
         request.logs.iter().filter_map(|log| image.topic_by_id(log.topic_id.parse().ok()?));
     topics.try_for_each(|topic| rights.check(Describe.on_topic(topic.name.as_str())))?;
     let ask = |mut leader: BrokerClient<Channel>, logs| async move {
-        Ok(leader
-            .describe_mirrored_logs(proto::DescribeLogsRequest { logs })
-            .await?
-            .into_inner()
-            .logs)
+        let request = proto::DescribeLogsRequest { logs };
+        Ok(leader.describe_mirrored_logs(request).await?.into_inner().logs)
     };
-    let logs = at_leaders(shared, request.logs, |id| Some(id), DESCRIBE_TIME_MAX, ask).await?;
+    let logs = at_leaders(call, request.logs, |id| Some(id), DESCRIBE_TIME_MAX, ask).await?;
     Ok(proto::DescribeLogsResponse { logs })
 }
 
 pub(super) async fn append(
-    shared: &Shared,
+    call: &Call,
     request: proto::AppendRequest,
-    _: &CallContext,
 ) -> Result<proto::AppendResponse, Error> {
     let ask = |mut leader: BrokerClient<Channel>, logs| async move {
         Ok(leader.append_mirrored(proto::AppendRequest { logs }).await?.into_inner().logs)
     };
-    let logs = at_leaders(shared, request.logs, |it| it.log.as_ref(), APPEND_TIME_MAX, ask).await?;
+    let logs = at_leaders(call, request.logs, |it| it.log.as_ref(), APPEND_TIME_MAX, ask).await?;
     Ok(proto::AppendResponse { logs })
 }
 
 /// A result for each item, in their order.
 async fn at_leaders<T, F: Future<Output = Result<Vec<proto::Log>, Status>>>(
-    shared: &Shared,
+    call: &Call,
     items: Vec<T>,
     id_of: fn(&T) -> Option<&proto::LogId>,
     time_max: Duration,
     ask: impl Fn(BrokerClient<Channel>, Vec<T>) -> F,
 ) -> Result<Vec<proto::Log>, Error> {
     convert::some_but_at_most("logs", items.len(), ITEMS_MAX)?;
-    let (image, mut results) = (shared.feed.image(), vec![proto::Log::default(); items.len()]);
+    let (image, mut results) = (call.image(), vec![proto::Log::default(); items.len()]);
     let mut shares = BTreeMap::<NodeId, (Vec<usize>, Vec<T>)>::new();
     for (place, item) in items.into_iter().enumerate() {
         let id =
@@ -79,7 +73,7 @@ async fn at_leaders<T, F: Future<Output = Result<Vec<proto::Log>, Status>>>(
         }
     }
     let calls = shares.into_iter().map(|(leader, (places, items))| {
-        let asked = shared.broker.routed().client(leader).map(|client| ask(client, items));
+        let asked = call.shared.broker.routed().client(leader).map(|client| ask(client, items));
         async move {
             let answer = async {
                 let answer = tokio::time::timeout(time_max, asked?).await;
@@ -89,17 +83,15 @@ async fn at_leaders<T, F: Future<Output = Result<Vec<proto::Log>, Status>>>(
         }
     });
     for (places, answer) in join_all(calls.collect::<Vec<_>>()).await {
-        let answer = answer.and_then(|logs| {
-            let short =
-                || Error::new(ErrorCode::UnknownServerError, "the leader's answer is incomplete");
-            if logs.len() == places.len() { Ok(logs) } else { Err(short()) }
-        });
-        match answer {
-            Ok(logs) => places.into_iter().zip(logs).for_each(|(place, log)| results[place] = log),
-            Err(error) => {
-                places.into_iter().for_each(|place| results[place].error = Some(error.to_detail()))
+        let error = match answer {
+            Ok(logs) if logs.len() == places.len() => {
+                places.into_iter().zip(logs).for_each(|(place, log)| results[place] = log);
+                continue;
             }
-        }
+            Ok(_) => Error::new(ErrorCode::UnknownServerError, "the leader's answer is incomplete"),
+            Err(error) => error,
+        };
+        places.into_iter().for_each(|place| results[place].error = Some(error.to_detail()));
     }
     Ok(results)
 }

@@ -11,17 +11,15 @@ use thalweg_types::IsolationLevel::ReadUncommitted;
 use thalweg_types::{ErrorCode, Offset, PartitionIndex, Timestamp};
 
 use super::wire;
+use crate::convert::{self, Call};
 use crate::decode::{Form, Hidden, decode};
 use crate::shared::Shared;
-use crate::{convert, short_reads};
+use crate::short_reads;
 
 const READ_BYTES: usize = 256 * 1024;
 
 /// Reads for one page, so that a filter that matches little does not run into the caller's deadline.
 const READS_PER_PAGE_MAX: usize = 32;
-
-const PAGE_SIZE_DEFAULT: u32 = 1_000;
-const PAGE_SIZE_MAX: u32 = 10_000;
 
 /// The records that were committed when it began.
 struct Scan<'a> {
@@ -37,17 +35,14 @@ struct Entries {
 }
 
 pub(super) async fn list(
-    shared: &Shared,
+    call: &Call,
     request: proto::ListAuditEventsRequest,
 ) -> Result<proto::ListAuditEventsResponse, Error> {
     let proto::ListAuditEventsRequest { since_ms, principal, kinds, page_size, page_token } =
         request;
-    let page_size = match convert::at_most("page_size", page_size, PAGE_SIZE_MAX)? {
-        0 => PAGE_SIZE_DEFAULT as usize,
-        size => size as usize,
-    };
+    let page_size = convert::page_size(page_size)?;
     convert::at_most("the number of kinds", kinds.len(), 100)?;
-    let mut scan = Scan::since(shared, since_ms).await?;
+    let mut scan = Scan::since(&call.shared, since_ms).await?;
     if !page_token.is_empty() {
         let invalid = |_| Error::invalid_request("page_token is not from an earlier response");
         scan.next = scan.next.max(Offset(page_token.parse().map_err(invalid)?));
@@ -74,8 +69,11 @@ pub(super) async fn list(
     Ok(proto::ListAuditEventsResponse { events, next_page_token })
 }
 
-pub(super) async fn verify(shared: &Shared) -> Result<proto::VerifyAuditResponse, Error> {
-    let mut scan = Scan::since(shared, 0).await?;
+pub(super) async fn verify(
+    call: &Call,
+    _: proto::VerifyAuditRequest,
+) -> Result<proto::VerifyAuditResponse, Error> {
+    let mut scan = Scan::since(&call.shared, 0).await?;
     let mut verifier = Verifier::new(scan.next);
     while let Some(records) = scan.read().await? {
         records.iter().for_each(|(offset, value)| verifier.take(*offset, value));
@@ -100,17 +98,15 @@ pub(super) async fn verify(shared: &Shared) -> Result<proto::VerifyAuditResponse
 }
 
 pub(super) async fn suggest(
-    shared: &Shared,
+    call: &Call,
     request: proto::SuggestRulesRequest,
 ) -> Result<proto::SuggestRulesResponse, Error> {
     let proto::SuggestRulesRequest { principal, since_ms } = request;
-    if principal.is_empty() {
-        return Err(Error::invalid_request("principal is required"));
-    }
-    let access = shared.feed.image().access().clone();
+    convert::ensure(!principal.is_empty(), "principal is required")?;
+    let access = call.image().access().clone();
     let (mut entries, mut suggestions) =
         (Entries::default(), Suggestions::new(&access, &principal));
-    let mut scan = Scan::since(shared, since_ms).await?;
+    let mut scan = Scan::since(&call.shared, since_ms).await?;
     while let Some(records) = scan.read().await? {
         let decoded = records.iter().filter_map(|(_, value)| entries.decode(value));
         decoded.filter(|entry| entry.time_ms >= since_ms).for_each(|it| suggestions.take(&it));

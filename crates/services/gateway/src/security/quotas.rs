@@ -1,13 +1,16 @@
 //! Listing and changing quotas.
 
-use thalweg_metadata_core::Image;
 use thalweg_metadata_core::access::{QuotaEntity, QuotaKind, SecurityChange, SecurityRefusal};
 use thalweg_proto::security::v1 as proto;
 use thalweg_rpc::Error;
 
-use crate::convert;
+use crate::convert::{self, Call};
 
-pub(super) fn describe(image: &Image) -> proto::DescribeQuotasResponse {
+pub(super) async fn describe(
+    call: &Call,
+    _: proto::DescribeQuotasRequest,
+) -> Result<proto::DescribeQuotasResponse, Error> {
+    let image = call.image();
     let quotas = image.quotas().by_entity().into_iter().map(|(entity, rates)| {
         let parts = entity.parts();
         let part = |wanted| {
@@ -22,10 +25,13 @@ pub(super) fn describe(image: &Image) -> proto::DescribeQuotasResponse {
         let values = rates.into_iter().map(|(kind, rate)| (kind.name().to_owned(), rate.get()));
         proto::Quota { entity: Some(entity), values: values.collect() }
     });
-    proto::DescribeQuotasResponse { quotas: quotas.collect() }
+    Ok(proto::DescribeQuotasResponse { quotas: quotas.collect() })
 }
 
-pub(super) fn change(request: proto::AlterQuotasRequest) -> Result<SecurityChange, Error> {
+pub(super) async fn alter(
+    call: &Call,
+    request: proto::AlterQuotasRequest,
+) -> Result<proto::AlterQuotasResponse, Error> {
     let proto::AlterQuotasRequest { entity, set, remove, validate_only } = request;
     convert::some_but_at_most("set and remove", set.len() + remove.len(), QuotaKind::ALL.len())?;
     let invalid = |refusal: SecurityRefusal| Error::invalid_request(refusal.to_string());
@@ -42,5 +48,6 @@ pub(super) fn change(request: proto::AlterQuotasRequest) -> Result<SecurityChang
     let rates = set.chain(remove.into_iter().map(|name| (name, None)));
     let rates = rates.map(|(name, rate)| Ok((name.parse().map_err(invalid)?, rate)));
     let rates = rates.collect::<Result<_, Error>>()?;
-    Ok(SecurityChange::AlterQuotas { entity, rates, validate_only })
+    super::alter_one(call, SecurityChange::AlterQuotas { entity, rates, validate_only }).await?;
+    Ok(proto::AlterQuotasResponse {})
 }

@@ -2,28 +2,29 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_metadata_core::Image;
 use thalweg_metadata_core::access::{Membership, NAME_BYTES_MAX, SecurityChange};
 use thalweg_proto::security::v1 as proto;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 
 use super::{CHANGES_MAX, wire};
-use crate::convert;
-use crate::shared::Shared;
+use crate::convert::{self, Call};
 
-pub(super) fn list(image: &Image) -> proto::ListRolesResponse {
+pub(super) async fn list(
+    call: &Call,
+    _: proto::ListRolesRequest,
+) -> Result<proto::ListRolesResponse, Error> {
+    let image = call.image();
     let mut roles: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for Membership { member, role } in image.access().memberships() {
         roles.entry(role).or_default().push(member.clone());
     }
     let roles = roles.into_iter().map(|(name, members)| proto::Role { name: name.into(), members });
-    proto::ListRolesResponse { roles: roles.collect() }
+    Ok(proto::ListRolesResponse { roles: roles.collect() })
 }
 
 pub(super) async fn alter(
-    shared: &Shared,
+    call: &Call,
     request: proto::AlterRoleRequest,
-    context: &CallContext,
 ) -> Result<proto::AlterRoleResponse, Error> {
     let proto::AlterRoleRequest { name, add, remove } = request;
     convert::some_but_at_most("members", add.len() + remove.len(), CHANGES_MAX)?;
@@ -32,7 +33,7 @@ pub(super) async fn alter(
     let membership = |member: &String| Membership { member: member.clone(), role: name.clone() };
     let added = add.iter().map(membership).map(SecurityChange::AddMember);
     let removed = remove.iter().map(membership).map(SecurityChange::RemoveMember);
-    let results = super::alter(shared, added.chain(removed).collect(), context).await?;
+    let results = super::alter(call, added.chain(removed).collect()).await?;
     let results = add.into_iter().chain(remove).zip(results).map(|(principal, result)| {
         let (changed, error) = wire::outcome(result);
         proto::MemberResult { principal, changed, error }

@@ -3,23 +3,21 @@
 use std::net::IpAddr;
 
 use thalweg_access::Refusal;
-use thalweg_metadata_core::Image;
 use thalweg_metadata_core::access::{
     NAME_BYTES_MAX, PatternFilter, Rule, RuleFilter, SecurityChange,
 };
 use thalweg_proto::security::v1 as proto;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::access::Operation;
 use thalweg_types::{Caller, Identity};
 
 use super::{CHANGES_MAX, alter, wire};
-use crate::convert;
-use crate::shared::Shared;
+use crate::convert::{self, Call};
 
 const GROUPS_MAX: usize = 100;
 
-pub(super) fn list(
-    image: &Image,
+pub(super) async fn list(
+    call: &Call,
     request: proto::ListRulesRequest,
 ) -> Result<proto::ListRulesResponse, Error> {
     let proto::ListRulesRequest { principal, resource_type, name } = request;
@@ -30,20 +28,35 @@ pub(super) fn list(
         principal: Some(principal).filter(|principal| !principal.is_empty()),
         ..RuleFilter::default()
     };
-    let rules = image.access().rules(&filter).into_iter().map(wire::from_rule).collect();
+    let rules = call.image().access().rules(&filter).into_iter().map(wire::from_rule).collect();
     Ok(proto::ListRulesResponse { rules })
 }
 
+pub(super) async fn add(
+    call: &Call,
+    request: proto::AddRulesRequest,
+) -> Result<proto::AddRulesResponse, Error> {
+    let results = change(call, request.rules, SecurityChange::AddRule).await?;
+    Ok(proto::AddRulesResponse { results })
+}
+
+pub(super) async fn remove(
+    call: &Call,
+    request: proto::RemoveRulesRequest,
+) -> Result<proto::RemoveRulesResponse, Error> {
+    let remove = |rule: Rule| SecurityChange::RemoveRules((&rule).into());
+    Ok(proto::RemoveRulesResponse { results: change(call, request.rules, remove).await? })
+}
+
 /// An invalid ACL fails the whole call, and nothing is changed.
-pub(super) async fn change(
-    shared: &Shared,
+async fn change(
+    call: &Call,
     rules: Vec<proto::Rule>,
     change: fn(Rule) -> SecurityChange,
-    context: &CallContext,
 ) -> Result<Vec<proto::RuleResult>, Error> {
     convert::some_but_at_most("rules", rules.len(), CHANGES_MAX)?;
     let rules: Vec<_> = rules.into_iter().map(wire::rule).collect::<Result<_, _>>()?;
-    let results = alter(shared, rules.iter().cloned().map(change).collect(), context).await?;
+    let results = alter(call, rules.iter().cloned().map(change).collect()).await?;
     let results = rules.iter().zip(results).map(|(rule, result)| {
         let (changed, error) = wire::outcome(result);
         proto::RuleResult { rule: Some(wire::from_rule(rule)), changed, error }
@@ -51,24 +64,24 @@ pub(super) async fn change(
     Ok(results.collect())
 }
 
-pub(super) fn explain(
-    shared: &Shared,
-    request: &proto::ExplainRequest,
-    caller: &Caller,
+pub(super) async fn explain(
+    call: &Call,
+    request: proto::ExplainRequest,
 ) -> Result<proto::ExplainResponse, Error> {
+    let caller = &call.context.caller;
     let right = wire::right(request.operation, request.resource_type, &request.name)?;
     if right.operation == Operation::All {
         return Err(Error::invalid_request("no request needs All; ask about one operation"));
     }
     convert::at_most("the length of name", right.name.len(), NAME_BYTES_MAX)?;
-    let (identity, host) = subject(request, caller)?;
+    let (identity, host) = subject(&request, caller)?;
     // The response shows ACLs, so the caller needs permission to list them unless they are its own.
     let is_own = identity.principal == caller.identity.principal
         && identity.groups.iter().all(|group| caller.identity.groups.contains(group));
     if !is_own {
-        shared.authorizer.check(caller, Operation::Describe.on_cluster())?;
+        call.require(Operation::Describe.on_cluster())?;
     }
-    let image = shared.feed.image();
+    let image = call.image();
     let verdict = image.access().decide(&identity, host, right);
     Ok(proto::ExplainResponse {
         allowed: verdict.is_allowed(),

@@ -7,16 +7,19 @@ use thalweg_login::Authenticator;
 use thalweg_metadata_core::access::{RuleFilter, SecurityChange};
 use thalweg_metadata_core::{Image, Policy};
 use thalweg_proto::security::v1 as proto;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::{Caller, ErrorCode, Identity, Proof, SCRAM_ITERATIONS, ScramMechanism};
 
 use super::{alter_one, wire};
-use crate::convert;
-use crate::shared::Shared;
+use crate::convert::{self, Call};
 
 const PASSWORD_BYTES_MAX: usize = 1024;
 
-pub(super) fn who_is(image: &Image, caller: &Caller) -> proto::WhoAmIResponse {
+pub(super) async fn who_am_i(
+    call: &Call,
+    _: proto::WhoAmIRequest,
+) -> Result<proto::WhoAmIResponse, Error> {
+    let (image, caller) = (&call.image(), &call.context.caller);
     let Identity { principal, groups, proof, end } = &caller.identity;
     let names = std::iter::once(principal).chain(groups);
     let roles: BTreeSet<_> = names.flat_map(|name| image.access().roles_of(name)).collect();
@@ -26,7 +29,7 @@ pub(super) fn who_is(image: &Image, caller: &Caller) -> proto::WhoAmIResponse {
         Proof::Password { .. } => "password",
         Proof::Token => "token",
     };
-    proto::WhoAmIResponse {
+    Ok(proto::WhoAmIResponse {
         principal: principal.to_string(),
         proof: proof.to_owned(),
         groups: groups.iter().map(ToString::to_string).collect(),
@@ -34,26 +37,29 @@ pub(super) fn who_is(image: &Image, caller: &Caller) -> proto::WhoAmIResponse {
         host: caller.peer.map(|peer| peer.ip().to_canonical().to_string()).unwrap_or_default(),
         end_ms: end.map(|end| end.0),
         mode: wire::mode_of(image),
-    }
+    })
 }
 
-pub(super) fn list(image: &Image) -> proto::ListUsersResponse {
+pub(super) async fn list(
+    call: &Call,
+    _: proto::ListUsersRequest,
+) -> Result<proto::ListUsersResponse, Error> {
+    let image = &call.image();
     let users = image.users().map(|name| proto::User {
         name: name.to_owned(),
         mechanisms: mechanisms(image, name).map(|it| it.to_string()).collect(),
         roles: roles(image, name),
     });
-    proto::ListUsersResponse { users: users.collect() }
+    Ok(proto::ListUsersResponse { users: users.collect() })
 }
 
 pub(super) async fn set_password(
-    shared: &Shared,
+    call: &Call,
     request: proto::SetPasswordRequest,
-    context: &CallContext,
 ) -> Result<proto::SetPasswordResponse, Error> {
     let proto::SetPasswordRequest { name: user, password, iterations, expect } = request;
     check_password(&password)?;
-    check_expectation(&shared.feed.image(), &user, expect)?;
+    check_expectation(&call.image(), &user, expect)?;
     let iterations = if iterations == 0 { ITERATIONS_DEFAULT } else { iterations };
     if !SCRAM_ITERATIONS.contains(&iterations) {
         let (min, max) = SCRAM_ITERATIONS.into_inner();
@@ -64,33 +70,29 @@ pub(super) async fn set_password(
         ScramMechanism::ALL.map(|it| (it, credential_from_password(it, &password, iterations)))
     });
     let credentials = hashing.await.map_err(|_| crate::shared::stopping_error())?.into();
-    alter_one(shared, SecurityChange::SetCredentials { user, credentials }, context).await?;
+    alter_one(call, SecurityChange::SetCredentials { user, credentials }).await?;
     Ok(proto::SetPasswordResponse {})
 }
 
 /// The ACLs are removed last, so a user that cannot be deleted keeps everything.
 pub(super) async fn delete(
-    shared: &Shared,
+    call: &Call,
     request: proto::DeleteUserRequest,
-    context: &CallContext,
 ) -> Result<proto::DeleteUserResponse, Error> {
     let proto::DeleteUserRequest { name: user, remove_rights } = request;
-    let image = shared.feed.image();
+    let image = call.image();
     if !remove_rights {
         check_expectation(&image, &user, proto::Expect::Existing.into())?;
         let delete = |mechanism| SecurityChange::DeleteCredential { user: user.clone(), mechanism };
         let changes: Vec<_> = mechanisms(&image, &user).map(delete).collect();
-        check_whole(&image, &context.caller, &changes)?;
-        super::alter(shared, changes, context)
-            .await?
-            .into_iter()
-            .try_for_each(|it| it.map(drop))?;
+        check_whole(&image, &call.context.caller, &changes)?;
+        super::alter(call, changes).await?.into_iter().try_for_each(|it| it.map(drop))?;
         return Ok(proto::DeleteUserResponse::default());
     }
     let left_roles = roles(&image, &user);
     let filter = RuleFilter { principal: Some(format!("User:{user}")), ..RuleFilter::default() };
-    alter_one(shared, SecurityChange::DeleteUser { user }, context).await?;
-    let removed = alter_one(shared, SecurityChange::RemoveRules(filter), context).await?;
+    alter_one(call, SecurityChange::DeleteUser { user }).await?;
+    let removed = alter_one(call, SecurityChange::RemoveRules(filter)).await?;
     let removed_rules = removed.removed_rules.iter().map(wire::from_rule).collect();
     Ok(proto::DeleteUserResponse { removed_rules, left_roles })
 }

@@ -9,7 +9,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use thalweg_metadata_core::{Coordinator, Image};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::MarkerAuthor;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::{
     CoordinatorEpoch, CoordinatorKey, ErrorCode, Marker, ProducerId, TRANSACTIONS_TOPIC,
     TopicIdPartition, TopicPartition, TransactionProtocol, TransactionResult,
@@ -17,9 +17,8 @@ use thalweg_types::{
 use tokio::time::timeout;
 
 use super::{blocking, check_enabled, describe};
-use crate::convert;
+use crate::convert::{self, Call};
 use crate::coordinators::{non_member, shown, wait_max};
-use crate::shared::Shared;
 use proto::{TransactionOwner as Owner, TransactionState as State};
 
 /// Partitions of `__transaction_state` asked at the same time.
@@ -30,11 +29,10 @@ const PROBE_IDS_PER_PARTITION_MAX: usize = 100;
 
 /// The transaction of `id`, if it can still be aborted.
 pub(crate) async fn find_ongoing(
-    shared: &Shared,
+    call: &Call,
     id: &str,
-    context: &CallContext,
 ) -> Result<proto::TransactionDescription, Error> {
-    let transaction = describe::describe_with_offsets(shared, id, context).await?;
+    let transaction = describe::describe_with_offsets(call, id).await?;
     let why = match transaction.state() {
         State::Ongoing => return Ok(transaction),
         State::PrepareCommit => "has committed its transaction; the markers are being written",
@@ -47,14 +45,14 @@ pub(crate) async fn find_ongoing(
 
 /// Aborts this transaction, and no later one of another epoch.
 pub(crate) async fn abort_ongoing(
-    shared: &Shared,
+    call: &Call,
     transaction: &proto::TransactionDescription,
-    context: &CallContext,
 ) -> Result<(), Error> {
     let id = &transaction.transactional_id;
     let seen = convert::producer(transaction.producer_id, transaction.producer_epoch)?;
-    let aborting = shared.coordinators.abort_transaction(id, Some(seen), non_member(context));
-    let wait_max = wait_max(context);
+    let aborting =
+        call.shared.coordinators.abort_transaction(id, Some(seen), non_member(&call.context));
+    let wait_max = wait_max(&call.context);
     match timeout(wait_max, aborting).await.map_err(|_| Error::timed_out(wait_max))? {
         Err(error)
             if matches!(error.code, ErrorCode::ProducerFenced | ErrorCode::InvalidTxnState) =>
@@ -71,17 +69,16 @@ pub(crate) async fn abort_ongoing(
 
 /// The producer's open transaction in the partition, if it is certain that no coordinator knows it.
 pub(crate) async fn find_hanging(
-    shared: &Shared,
+    call: &Call,
     at: &TopicPartition,
     producer_id: ProducerId,
-    context: &CallContext,
 ) -> Result<proto::BlockingTransaction, Error> {
-    check_enabled(shared)?;
+    check_enabled(&call.shared)?;
     let not_open = || {
         let message = format!("producer {producer_id} has no open transaction in {at}");
         Error::new(ErrorCode::InvalidTxnState, message)
     };
-    let mut open = blocking::open(shared, vec![at.clone()]).await;
+    let mut open = blocking::open(call, vec![at.clone()]).await;
     if let Some((_, error)) = open.unreached.pop() {
         let message = format!("cannot look for the transaction in {at}: {}", error.message);
         return Err(Error { message, ..error });
@@ -90,8 +87,8 @@ pub(crate) async fn find_hanging(
     if open.transactions.is_empty() {
         return Err(not_open());
     }
-    let before = serving_coordinators(shared, context).await?;
-    let found = blocking::with_owners(shared, open.transactions, context).await.pop();
+    let before = serving_coordinators(call).await?;
+    let found = blocking::with_owners(call, open.transactions).await.pop();
     let found = found.ok_or_else(not_open)?;
     let why = match found.owner() {
         Owner::Coordinator => {
@@ -107,7 +104,7 @@ pub(crate) async fn find_hanging(
             return Err(Error::new(ErrorCode::PolicyViolation, message));
         }
         Owner::Unspecified => "a coordinator or the partition's leader did not respond",
-        Owner::None if serving_coordinators(shared, context).await? != before => {
+        Owner::None if serving_coordinators(call).await? != before => {
             "the coordinators have changed"
         }
         Owner::None => return Ok(found),
@@ -117,7 +114,7 @@ pub(crate) async fn find_hanging(
 }
 
 pub(crate) async fn abort_hanging(
-    shared: &Shared,
+    call: &Call,
     at: TopicPartition,
     transaction: &proto::BlockingTransaction,
 ) -> Result<(), Error> {
@@ -131,20 +128,17 @@ pub(crate) async fn abort_hanging(
         result: TransactionResult::Abort,
         protocol: TransactionProtocol::V1,
     };
-    shared.broker.write_marker(at, marker, MarkerAuthor::Operator).await
+    call.shared.broker.write_marker(at, marker, MarkerAuthor::Operator).await
 }
 
 /// The assignments of `__transaction_state`, once each partition's coordinator has answered for it.
 ///
 /// A coordinator lists only the partitions that it knows it owns, so a listing may silently miss a partition that is moving. The listing is
 /// complete if this function returns the same assignments before and after it.
-async fn serving_coordinators(
-    shared: &Shared,
-    context: &CallContext,
-) -> Result<Vec<Option<Coordinator>>, Error> {
-    let ids = probe_ids(&shared.feed.image());
+async fn serving_coordinators(call: &Call) -> Result<Vec<Option<Coordinator>>, Error> {
+    let ids = probe_ids(&call.image());
     let probes = ids.values().map(|id| async move {
-        match describe::describe(shared, id, context).await {
+        match describe::describe(call, id).await {
             Err(error) if error.code != ErrorCode::TransactionalIdNotFound => {
                 let message = "cannot tell whether a coordinator knows the transaction: not all \
                                partitions of __transaction_state are served";
@@ -155,7 +149,7 @@ async fn serving_coordinators(
     });
     let probes: Vec<_> = probes.collect();
     stream::iter(probes).buffer_unordered(PROBES_IN_FLIGHT_MAX).try_collect::<()>().await?;
-    let image = shared.feed.image();
+    let image = call.image();
     Ok(ids.keys().map(|partition| image.coordinator_of(*partition)).collect())
 }
 

@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::{StreamExt as _, stream};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::ProducerFilter;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Describe;
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, TopicPartition};
 
 use super::describe::{self, UNFINISHED};
-use crate::shared::Shared;
-use crate::{convert, short_reads};
+use crate::convert::{self, Call};
+use crate::short_reads;
 use proto::{BlockingTransaction, TransactionOwner as Owner};
 
 /// Coordinators or leaders asked at the same time.
@@ -30,16 +30,14 @@ pub(crate) struct Open {
 
 /// The named partitions that can hold transactional records, each once.
 pub(crate) fn places<'a>(names: impl IntoIterator<Item = (&'a str, i32)>) -> Vec<TopicPartition> {
-    let place = |(topic, partition)| {
-        let topic = convert::topic_name(topic).ok().filter(|topic| !topic.is_internal())?;
-        Some(TopicPartition { topic, partition: convert::partition(partition).ok()? })
-    };
-    BTreeSet::from_iter(names).into_iter().filter_map(place).collect()
+    let place = |(topic, partition)| convert::named_partition(topic, partition).ok();
+    let places = BTreeSet::from_iter(names).into_iter().filter_map(place);
+    places.filter(|at| !at.topic.is_internal()).collect()
 }
 
-pub(crate) async fn open(shared: &Shared, places: Vec<TopicPartition>) -> Open {
+pub(crate) async fn open(call: &Call, places: Vec<TopicPartition>) -> Open {
     let mut open = Open::default();
-    let image = shared.feed.image();
+    let image = call.image();
     // Skip leaderless partitions: a call would wait for their next leaders, and operators ask this when a cluster is in trouble.
     let (offline, led): (Vec<_>, Vec<_>) = places.into_iter().partition(|at| {
         image.partition(at.topic.as_str(), at.partition).is_some_and(|it| it.leader.is_none())
@@ -51,7 +49,7 @@ pub(crate) async fn open(shared: &Shared, places: Vec<TopicPartition>) -> Open {
     if led.is_empty() {
         return open;
     }
-    let answers = shared.broker.describe_producers(led.clone(), ProducerFilter::Open).await;
+    let answers = call.shared.broker.describe_producers(led.clone(), ProducerFilter::Open).await;
     for (at, answer) in led.into_iter().zip(answers) {
         match answer {
             Ok(found) => open.transactions.extend(found.producers.iter().filter_map(|producer| {
@@ -74,14 +72,13 @@ pub(crate) async fn open(shared: &Shared, places: Vec<TopicPartition>) -> Open {
 
 /// Like [`with_owners`], but an owner that the caller may not describe stays unknown. Also returns whether there is such an owner.
 pub(crate) async fn with_visible_owners(
-    shared: &Shared,
+    call: &Call,
     open: Vec<BlockingTransaction>,
-    context: &CallContext,
 ) -> (Vec<BlockingTransaction>, bool) {
-    let (mut transactions, mut is_any_hidden) = (with_owners(shared, open, context).await, false);
+    let (mut transactions, mut is_any_hidden) = (with_owners(call, open).await, false);
     for one in transactions.iter_mut().filter(|one| !one.transactional_id.is_empty()) {
         let right = Describe.on_transactional_id(&one.transactional_id);
-        if !shared.authorizer.allows(&context.caller, right) {
+        if !call.shared.authorizer.allows(&call.context.caller, right) {
             one.transactional_id.clear();
             one.set_owner(Owner::Unspecified);
             is_any_hidden = true;
@@ -92,15 +89,14 @@ pub(crate) async fn with_visible_owners(
 
 /// Adds owners and ages, and leaves out the transactions that have ended meanwhile. The order changes.
 pub(crate) async fn with_owners(
-    shared: &Shared,
+    call: &Call,
     open: Vec<BlockingTransaction>,
-    context: &CallContext,
 ) -> Vec<BlockingTransaction> {
     if open.is_empty() {
         return open;
     }
     let producer_ids = open.iter().map(|one| one.producer_id).collect();
-    let (unfinished, is_complete) = unfinished(shared, producer_ids, context).await;
+    let (unfinished, is_complete) = unfinished(call, producer_ids).await;
     let (mut owned, mut others) = (Vec::new(), Vec::new());
     for one in open {
         let covers = |it: &&proto::TransactionDescription| {
@@ -118,22 +114,21 @@ pub(crate) async fn with_owners(
             None => others.push(one),
         }
     }
-    owned.extend(without_owner(shared, others, is_complete).await);
+    owned.extend(without_owner(call, others, is_complete).await);
     owned
 }
 
 /// The unfinished transactions of these producers, and whether all coordinators have answered.
 async fn unfinished(
-    shared: &Shared,
+    call: &Call,
     producer_ids: BTreeSet<i64>,
-    context: &CallContext,
 ) -> (BTreeMap<i64, proto::TransactionDescription>, bool) {
     let mut found = BTreeMap::new();
-    let listed = describe::list(shared, UNFINISHED, Vec::from_iter(producer_ids), context).await;
+    let listed = describe::list(call, UNFINISHED, Vec::from_iter(producer_ids)).await;
     let Ok(listed) = listed else { return (found, false) };
     let mut is_complete = listed.unreached.is_empty();
-    let ids = listed.transactions.iter().map(|one| &one.transactional_id);
-    let calls: Vec<_> = ids.map(|id| describe::describe(shared, id, context)).collect();
+    let ids = listed.items.iter().map(|one| &one.transactional_id);
+    let calls: Vec<_> = ids.map(|id| describe::describe(call, id)).collect();
     let mut answers = stream::iter(calls).buffer_unordered(CALLS_IN_FLIGHT_MAX);
     while let Some(answer) = answers.next().await {
         match answer {
@@ -146,13 +141,13 @@ async fn unfinished(
 
 /// Those of `unknown` that are still open. They hang if `is_certain` that no coordinator knows them.
 async fn without_owner(
-    shared: &Shared,
+    call: &Call,
     unknown: Vec<BlockingTransaction>,
     is_certain: bool,
 ) -> Vec<BlockingTransaction> {
     let names = unknown.iter().map(|one| (one.topic.as_str(), one.partition));
-    let again = open(shared, places(names)).await;
-    let image = shared.feed.image();
+    let again = open(call, places(names)).await;
+    let image = call.image();
     let is_mirrored = |topic: &str| {
         let mirror = image.topic(topic).and_then(|topic| image.mirror(topic.id));
         mirror.is_some_and(|mirror| mirror.state.admits_copier())
@@ -170,15 +165,15 @@ async fn without_owner(
             false if !again.unreached.iter().any(|(at, _)| is_here(at)) => return None,
             _ => Owner::Unspecified,
         };
-        Some(with_age(shared, BlockingTransaction { owner: owner.into(), ..one }))
+        Some(with_age(call, BlockingTransaction { owner: owner.into(), ..one }))
     });
     let looks: Vec<_> = looks.collect();
     stream::iter(looks).buffered(CALLS_IN_FLIGHT_MAX).collect().await
 }
 
-async fn with_age(shared: &Shared, one: BlockingTransaction) -> BlockingTransaction {
+async fn with_age(call: &Call, one: BlockingTransaction) -> BlockingTransaction {
     let (name, from) = ((one.topic.clone(), one.partition), Offset(one.first_offset));
     let first =
-        short_reads::first_record(shared, &name, from, IsolationLevel::ReadUncommitted).await;
+        short_reads::first_record(&call.shared, &name, from, IsolationLevel::ReadUncommitted).await;
     BlockingTransaction { open_ms: first.ok().and_then(|first| first.age_ms), ..one }
 }

@@ -2,12 +2,12 @@
 
 use thalweg_kafka::messages::{DescribeTransactionsRequest, ListTransactionsRequest, Response};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_rpc::{CallContext, Error};
-use thalweg_types::{CoordinatorKey, ErrorCode, NodeId, TRANSACTIONS_TOPIC};
+use thalweg_rpc::Error;
+use thalweg_types::{CoordinatorKey, ErrorCode, TRANSACTIONS_TOPIC};
 
 use super::blocking;
-use crate::coordinators::{ask, ask_each, error_of, shown, unexpected};
-use crate::shared::Shared;
+use crate::convert::Call;
+use crate::coordinators::{Listed, check, list_all, shown, unexpected};
 use proto::TransactionState as State;
 
 const LIST_VERSION: i16 = 0;
@@ -27,26 +27,15 @@ const STATE_NAMES: [(State, &str); 6] = [
 pub(super) const UNFINISHED: [State; 3] =
     [State::Ongoing, State::PrepareCommit, State::PrepareAbort];
 
-/// The transactional ids of all coordinators, and the coordinators that could not be reached.
-#[derive(Default)]
-pub(crate) struct Listed {
-    /// Sorted by id.
-    pub(crate) transactions: Vec<proto::TransactionListing>,
-    /// [`NodeId::NONE`] if no coordinator is live.
-    pub(crate) unreached: Vec<(NodeId, Error)>,
-}
-
 /// The ids in one of `states` and with one of `producer_ids`. An empty filter passes all.
 pub(crate) async fn list(
-    shared: &Shared,
+    call: &Call,
     states: impl IntoIterator<Item = State>,
     producer_ids: Vec<i64>,
-    context: &CallContext,
-) -> Result<Listed, Error> {
-    let mut listed = Listed::default();
+) -> Result<Listed<proto::TransactionListing>, Error> {
     // Coordinators of release 0.1.0 could not be asked.
-    if !shared.feed.image().has_transactions() {
-        return Ok(listed);
+    if !call.image().has_transactions() {
+        return Ok(Listed::default());
     }
     let name = |state| STATE_NAMES.iter().find(|(it, _)| *it == state).map(|(_, name)| *name);
     let request = ListTransactionsRequest {
@@ -54,25 +43,13 @@ pub(crate) async fn list(
         producer_id_filters: producer_ids,
         ..Default::default()
     };
-    let answers = ask_each(shared, request, LIST_VERSION, context).await?;
-    for (node_id, answer) in answers {
-        match answer.and_then(listing) {
-            Ok(transactions) => listed.transactions.extend(transactions),
-            Err(error) => listed.unreached.push((node_id, error.not_applied())),
-        }
-    }
-    // While an id moves, two coordinators may list it.
-    listed.transactions.sort_by(|one, other| one.transactional_id.cmp(&other.transactional_id));
-    listed.transactions.dedup_by(|one, other| one.transactional_id == other.transactional_id);
-    Ok(listed)
+    let listing = |answer: Result<_, _>| answer.and_then(listing).map_err(Error::not_applied);
+    list_all(call, request, LIST_VERSION, listing, |one| &one.transactional_id).await
 }
 
 fn listing(response: Response) -> Result<Vec<proto::TransactionListing>, Error> {
     let Response::ListTransactions(response) = response else { return Err(unexpected()) };
-    let what = "cannot list the coordinator's transactions";
-    if let Some(error) = error_of(response.error_code, None, what) {
-        return Err(error);
-    }
+    check(response.error_code, None, "cannot list the coordinator's transactions")?;
     let listings = response.transaction_states.iter().map(|one| proto::TransactionListing {
         transactional_id: one.transactional_id.to_string(),
         producer_id: one.producer_id,
@@ -83,26 +60,24 @@ fn listing(response: Response) -> Result<Vec<proto::TransactionListing>, Error> 
 
 /// One id, without the first offsets of its partitions.
 pub(super) async fn describe(
-    shared: &Shared,
+    call: &Call,
     id: &str,
-    context: &CallContext,
 ) -> Result<proto::TransactionDescription, Error> {
     let key = CoordinatorKey::Transaction(id);
     let not_found =
         || Error::new(ErrorCode::TransactionalIdNotFound, format!("there is no {}", shown(key)));
     // A call would create the topic, and a question should change nothing.
-    if shared.feed.image().topic(TRANSACTIONS_TOPIC).is_none() {
+    if call.image().topic(TRANSACTIONS_TOPIC).is_none() {
         return Err(not_found());
     }
     let request = DescribeTransactionsRequest { transactional_ids: vec![id.into()] };
-    let answer = ask(shared, key, request, DESCRIBE_VERSION, context).await?.response;
+    let answer = call.ask(key, request, DESCRIBE_VERSION).await?.response;
     let Response::DescribeTransactions(mut answer) = answer else { return Err(unexpected()) };
     let found = answer.transaction_states.pop().ok_or_else(unexpected)?;
-    match error_of(found.error_code, None, &shown(key)) {
-        Some(error) if error.code == ErrorCode::TransactionalIdNotFound => return Err(not_found()),
-        Some(error) => return Err(error),
-        None => {}
+    if found.error_code == ErrorCode::TransactionalIdNotFound.code() {
+        return Err(not_found());
     }
+    check(found.error_code, None, &shown(key))?;
     let partitions = found.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| proto::TransactionPartition {
             topic: topic.topic.to_string(),
@@ -114,7 +89,7 @@ pub(super) async fn describe(
     partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     let state = state(&found.transaction_state);
     let is_open = UNFINISHED.contains(&state) && found.transaction_start_time_ms >= 0;
-    let open_ms = shared.clock.now().0.saturating_sub(found.transaction_start_time_ms).max(0);
+    let open_ms = call.shared.clock.now().0.saturating_sub(found.transaction_start_time_ms).max(0);
     Ok(proto::TransactionDescription {
         filtered: None,
         transactional_id: id.to_owned(),
@@ -130,14 +105,13 @@ pub(super) async fn describe(
 
 /// One id, and where its transaction begins in each partition.
 pub(crate) async fn describe_with_offsets(
-    shared: &Shared,
+    call: &Call,
     id: &str,
-    context: &CallContext,
 ) -> Result<proto::TransactionDescription, Error> {
-    let mut description = describe(shared, id, context).await?;
+    let mut description = describe(call, id).await?;
     let rows = &mut description.partitions;
     let places = blocking::places(rows.iter().map(|row| (row.topic.as_str(), row.partition)));
-    let open = blocking::open(shared, places).await;
+    let open = blocking::open(call, places).await;
     let find = |rows: &[proto::TransactionPartition], topic: &str, partition: i32| {
         rows.binary_search_by_key(&(topic, partition), |row| (&row.topic, row.partition)).ok()
     };

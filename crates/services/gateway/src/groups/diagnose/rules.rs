@@ -107,10 +107,7 @@ fn progress(row: &proto::PartitionLag, watched: &Watched) -> i64 {
     let before = before(row, watched).and_then(|before| {
         if is_added(before) { before.log_start_offset } else { before.committed_offset }
     });
-    match (before, row.committed_offset) {
-        (Some(before), Some(now)) => now - before,
-        _ => 0,
-    }
+    before.zip(row.committed_offset).map_or(0, |(before, now)| now - before)
 }
 
 /// Whether the partition was added after the group first used its topic, and has no committed offset yet.
@@ -128,7 +125,7 @@ fn before<'a>(row: &proto::PartitionLag, watched: &'a Watched) -> Option<&'a pro
 
 /// Whether the partition has unread records that are not recent, and its lag has not shrunk.
 fn is_behind(row: &proto::PartitionLag, watched: &Watched) -> bool {
-    let waiting = row.lag_records.unwrap_or(0);
+    let waiting = row.lag_records();
     if waiting == 0 {
         return false;
     }
@@ -215,10 +212,10 @@ fn stuck_members(watched: &Watched) -> Vec<&proto::MemberLag> {
         let mut mine = shares.get(member.member_id.as_str()).into_iter().flatten().copied();
         let waited_all_along = |row: &proto::PartitionLag| {
             let kept_its_reader = before(row, watched).is_some_and(|before| {
-                before.member_id == row.member_id && before.lag_records.unwrap_or(0) > 0
+                before.member_id == row.member_id && before.lag_records() > 0
             });
             // A Kafka consumer that has skipped to the end of an added partition has nothing to commit there.
-            kept_its_reader && row.lag_records.unwrap_or(0) > 0 && !is_added(row)
+            kept_its_reader && row.lag_records() > 0 && !is_added(row)
         };
         let has_silent_time = watched.time >= SILENT_MIN
             || member.lag_ms.is_some_and(|age_ms| age_ms >= SILENT_LAG_MS_MIN);
@@ -232,9 +229,8 @@ fn stuck_members(watched: &Watched) -> Vec<&proto::MemberLag> {
 fn stuck_member(member: &proto::MemberLag, committed: i64, watched: &Watched) -> proto::Diagnosis {
     let own = watched.last.partitions.iter().filter(|row| row.member_id == member.member_id);
     let oldest = own.filter(|row| row.lag_records > Some(0)).max_by_key(|row| row.lag_ms);
-    let place = oldest.and_then(|row| {
-        let (topic, partition, offset) = (&row.topic, row.partition, row.committed_offset?);
-        Some(format!(" It has stopped at offset {offset} of {topic}-{partition}."))
+    let stop = oldest.and_then(|row| {
+        Some(format!(" It has stopped at offset {} of {}.", row.committed_offset?, place(row)))
     });
     let others = match committed {
         0 => ", and neither has any other member".to_owned(),
@@ -247,7 +243,7 @@ fn stuck_member(member: &proto::MemberLag, committed: i64, watched: &Watched) ->
         member.lag_records,
         member.partition_count,
         age(member.lag_ms),
-        place.unwrap_or_default(),
+        stop.unwrap_or_default(),
     );
     let told = told(
         Kind::StuckMember,
@@ -261,11 +257,10 @@ fn stuck_member(member: &proto::MemberLag, committed: i64, watched: &Watched) ->
 
 fn hot_partition(lag: &proto::GroupLag) -> Option<&proto::PartitionLag> {
     let read: Vec<_> = lag.partitions.iter().filter(|row| !row.member_id.is_empty()).collect();
-    let waiting = |row: &proto::PartitionLag| row.lag_records.unwrap_or(0);
-    let all: i64 = read.iter().map(|row| waiting(row)).sum();
-    let hottest = read.iter().max_by_key(|row| waiting(row))?;
+    let all: i64 = read.iter().map(|row| row.lag_records()).sum();
+    let hottest = read.iter().max_by_key(|row| row.lag_records())?;
     let others = i64::try_from(read.len()).ok()? - 1;
-    let most = waiting(hottest);
+    let most = hottest.lag_records();
     let is_hot = others > 0
         && most > 0
         && most.saturating_mul(100) >= all.saturating_mul(HOT_PERCENT_MIN)
@@ -275,44 +270,27 @@ fn hot_partition(lag: &proto::GroupLag) -> Option<&proto::PartitionLag> {
 
 fn hot_diagnosis(hot: &proto::PartitionLag, lag: &proto::GroupLag) -> proto::Diagnosis {
     let finding = format!(
-        "{} of the {} waiting records are in {}-{}{}.",
-        hot.lag_records.unwrap_or(0),
+        "{} of the {} waiting records are in {}{}.",
+        hot.lag_records(),
         lag.lag_records,
-        hot.topic,
-        hot.partition,
+        place(hot),
         age(hot.lag_ms),
     );
-    let told = told(
-        Kind::HotPartition,
-        finding,
-        "Adding members does not help with a single hot partition. Check which keys map to it: \
-         split a dominant key into several, or choose a different key.",
-    );
-    proto::Diagnosis {
-        topic: hot.topic.clone(),
-        partition: hot.partition,
-        member_id: hot.member_id.clone(),
-        ..told
-    }
+    let advice = "Adding members does not help with a single hot partition. Check which keys map to \
+                  it: split a dominant key into several, or choose a different key.";
+    about(hot, told(Kind::HotPartition, finding, advice))
 }
 
 /// Reports a partition whose records were deleted before they were read, or else one that has lag and is not assigned to any member.
 fn unread_partitions(lag: &proto::GroupLag) -> Option<proto::Diagnosis> {
-    let is_lost = |row: &&proto::PartitionLag| match (row.committed_offset, row.log_start_offset) {
-        (Some(committed), Some(start)) => committed < start,
-        _ => false,
-    };
-    let at = |row: &proto::PartitionLag, told: proto::Diagnosis| proto::Diagnosis {
-        topic: row.topic.clone(),
-        partition: row.partition,
-        ..told
+    let is_lost = |row: &&proto::PartitionLag| {
+        row.committed_offset.zip(row.log_start_offset).is_some_and(|(at, start)| at < start)
     };
     if let Some(row) = lag.partitions.iter().find(is_lost) {
         let finding = format!(
-            "Records of {}-{} were deleted before they were read: the committed offset is {}, but \
+            "Records of {} were deleted before they were read: the committed offset is {}, but \
              the log start offset is {}.",
-            row.topic,
-            row.partition,
+            place(row),
             row.committed_offset.unwrap_or(0),
             row.log_start_offset.unwrap_or(0),
         );
@@ -323,14 +301,13 @@ fn unread_partitions(lag: &proto::GroupLag) -> Option<proto::Diagnosis> {
     let abandoned: Vec<_> = lag
         .partitions
         .iter()
-        .filter(|row| row.member_id.is_empty() && row.lag_records.unwrap_or(0) > 0)
+        .filter(|row| row.member_id.is_empty() && row.lag_records() > 0)
         .collect();
     let row = abandoned.first()?;
     let finding = format!(
-        "{} partitions with unread records are not assigned to any member, including {}-{}.",
+        "{} partitions with unread records are not assigned to any member, including {}.",
         abandoned.len(),
-        row.topic,
-        row.partition
+        place(row),
     );
     let advice = "If no member subscribes to the topic any more, delete its offsets from the group; otherwise the group is about to assign it.";
     Some(at(row, told(Kind::UnreadPartition, finding, advice)))
@@ -345,34 +322,23 @@ fn added_partitions(watched: &Watched) -> Option<proto::Diagnosis> {
     let row = unread.first()?;
     let finding = format!(
         "{} records are waiting in {} added partitions that have no committed offset yet, \
-         including {}-{}.",
+         including {}.",
         unread.iter().filter_map(|row| row.lag_records).sum::<i64>(),
         unread.len(),
-        row.topic,
-        row.partition,
+        place(row),
     );
     let advice = "If this stays so, check the member. If the group has the config \
                   thalweg.read.added.partitions=false, a Kafka consumer may have skipped these \
                   records: unset it, and restart the consumer before it commits there.";
-    Some(proto::Diagnosis {
-        topic: row.topic.clone(),
-        partition: row.partition,
-        member_id: row.member_id.clone(),
-        ..told(Kind::UnreadPartition, finding, advice)
-    })
+    Some(about(row, told(Kind::UnreadPartition, finding, advice)))
 }
 
 fn capacity(watched: &Watched, behind: &[&proto::PartitionLag]) -> proto::Diagnosis {
     let last = &watched.last;
     let readers = last.members.iter().filter(|member| member.partition_count > 0).count();
     let partitions = last.partitions.iter().filter(|row| !row.member_id.is_empty()).count();
-    let waiting: i64 = behind.iter().filter_map(|row| row.lag_records).sum();
-    let oldest = behind.iter().filter_map(|row| row.lag_ms).max();
-    let finding = format!(
-        "{readers} members read {partitions} partitions; {waiting} records are waiting{}. {}.",
-        age(oldest),
-        trend(watched),
-    );
+    let (backlog, trend) = (backlog(behind), trend(watched));
+    let finding = format!("{readers} members read {partitions} partitions; {backlog}. {trend}.");
     if last.r#type() == proto::GroupType::Streams {
         let tasks = last.task_count;
         if readers < tasks as usize {
@@ -397,12 +363,9 @@ fn capacity(watched: &Watched, behind: &[&proto::PartitionLag]) -> proto::Diagno
 }
 
 fn watch_longer(watched: &Watched, behind: &[&proto::PartitionLag]) -> proto::Diagnosis {
-    let waiting: i64 = behind.iter().filter_map(|row| row.lag_records).sum();
-    let oldest = behind.iter().filter_map(|row| row.lag_ms).max();
     let finding = format!(
-        "{waiting} records are waiting{}. In {}, members or their assignments changed {} times, \
-         and {} records were committed.",
-        age(oldest),
+        "{}. In {}, members or their assignments changed {} times, and {} records were committed.",
+        backlog(behind),
         seconds(watched.time),
         watched.changes,
         committed(watched),
@@ -452,9 +415,27 @@ fn told(kind: Kind, finding: String, advice: &str) -> proto::Diagnosis {
     proto::Diagnosis { kind: kind.into(), finding, advice: advice.to_owned(), ..Default::default() }
 }
 
+fn at(row: &proto::PartitionLag, told: proto::Diagnosis) -> proto::Diagnosis {
+    proto::Diagnosis { topic: row.topic.clone(), partition: row.partition, ..told }
+}
+
+/// Like [`at`], with the partition's member.
+fn about(row: &proto::PartitionLag, told: proto::Diagnosis) -> proto::Diagnosis {
+    proto::Diagnosis { member_id: row.member_id.clone(), ..at(row, told) }
+}
+
+fn place(row: &proto::PartitionLag) -> String {
+    format!("{}-{}", row.topic, row.partition)
+}
+
 fn name(member: &proto::MemberLag) -> String {
     let id = if member.instance_id.is_empty() { &member.member_id } else { &member.instance_id };
     format!("{} ({id} at {})", member.client_id, member.client_host)
+}
+
+fn backlog(rows: &[&proto::PartitionLag]) -> String {
+    let waiting: i64 = rows.iter().filter_map(|row| row.lag_records).sum();
+    format!("{waiting} records are waiting{}", age(rows.iter().filter_map(|row| row.lag_ms).max()))
 }
 
 fn trend(watched: &Watched) -> String {

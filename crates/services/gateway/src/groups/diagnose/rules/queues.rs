@@ -3,7 +3,8 @@
 use thalweg_proto::admin::v1 as proto;
 
 use super::{
-    Kind, Watched, before, is_behind, keeps_up, nobody, seconds, told, transactions, trend,
+    Kind, Watched, at, before, is_behind, keeps_up, nobody, place, seconds, told, transactions,
+    trend,
 };
 
 type Row = proto::PartitionLag;
@@ -52,7 +53,7 @@ fn stuck_letters(watched: &Watched) -> Option<proto::Diagnosis> {
         window.dead_letter_failure
     );
     let advice = "Fix that cause, and the dead letters will be written. Until then, each of these records takes one of the partition's acquisition locks.";
-    Some(about(row, told(Kind::StuckDeadLetters, finding, advice)))
+    Some(at(row, told(Kind::StuckDeadLetters, finding, advice)))
 }
 
 fn full_window(watched: &Watched) -> Option<proto::Diagnosis> {
@@ -63,14 +64,8 @@ fn full_window(watched: &Watched) -> Option<proto::Diagnosis> {
         window.delayed_records,
         window.blocked_records,
     );
-    Some(about(
-        row,
-        told(
-            Kind::FullWindow,
-            finding,
-            "Put records with long delays into a topic of their own, or use more partitions.",
-        ),
-    ))
+    let advice = "Put records with long delays into a topic of their own, or use more partitions.";
+    Some(at(row, told(Kind::FullWindow, finding, advice)))
 }
 
 fn blocked_key(watched: &Watched) -> Option<proto::Diagnosis> {
@@ -89,7 +84,7 @@ fn blocked_key(watched: &Watched) -> Option<proto::Diagnosis> {
         window.blocking_records,
     );
     let advice = "Look at that record. It ends when a worker accepts or rejects it, or after its last delivery. Other keys go on.";
-    Some(about(row, told(Kind::BlockedKey, finding, advice)))
+    Some(at(row, told(Kind::BlockedKey, finding, advice)))
 }
 
 fn expiring_locks(watched: &Watched) -> Option<proto::Diagnosis> {
@@ -115,12 +110,4 @@ fn windows(watched: &Watched) -> impl Iterator<Item = (&Row, &proto::QueueWindow
 
 fn window_before<'a>(row: &Row, watched: &'a Watched) -> Option<&'a proto::QueueWindow> {
     before(row, watched)?.queue.as_ref()
-}
-
-fn place(row: &Row) -> String {
-    format!("{}-{}", row.topic, row.partition)
-}
-
-fn about(row: &Row, diagnosis: proto::Diagnosis) -> proto::Diagnosis {
-    proto::Diagnosis { topic: row.topic.clone(), partition: row.partition, ..diagnosis }
 }

@@ -4,7 +4,7 @@
 
 use thalweg_proto::admin::v1 as proto;
 
-use super::{Kind, Watched, before, name, seconds, told};
+use super::{Kind, Watched, about, before, name, place, seconds, told};
 
 /// The partitions whose committed offset has stood at an unfinished record throughout, the longest backlog first.
 pub(super) fn held_up(watched: &Watched) -> Vec<&proto::PartitionLag> {
@@ -30,22 +30,16 @@ pub(super) fn unfinished_record(
         count => format!(" {count} other partitions have such a record too."),
     };
     let finding = format!(
-        "{} has not finished the record at offset {} of {}-{} in at least {}. The {} records after \
+        "{} has not finished the record at offset {} of {} in at least {}. The {} records after \
          it cannot be committed until it does.{others}",
         name(member),
         row.committed_offset.unwrap_or(0),
-        row.topic,
-        row.partition,
+        place(row),
         seconds(watched.time),
         (row.lag_records.unwrap_or(0) - 1).max(0),
     );
     let advice = "Check what the consumer does with this record. It must send done also for a record \
                   that fails, for example after writing it to another topic. A restart delivers \
                   this record and all later ones again.";
-    Some(proto::Diagnosis {
-        member_id: row.member_id.clone(),
-        topic: row.topic.clone(),
-        partition: row.partition,
-        ..told(Kind::UnfinishedRecord, finding, advice)
-    })
+    Some(about(row, told(Kind::UnfinishedRecord, finding, advice)))
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use thalweg_proto::admin::v1 as proto;
 
-use super::{Kind, Watched, before, seconds, told};
+use super::{Kind, Watched, at, before, place, seconds, told};
 use proto::{BlockingTransaction, TransactionOwner as Owner, TransactionState as State};
 
 /// The transaction that holds back the most, of those that were open during the whole watch.
@@ -24,17 +24,15 @@ pub(super) fn open_transaction(watched: &Watched) -> Option<proto::Diagnosis> {
         count => format!(" Open transactions hold back {count} partitions in all."),
     };
     let finding = format!(
-        "{} has been open for {}, and read_committed members cannot read {}-{} from offset {} \
+        "{} has been open for {}, and read_committed members cannot read {} from offset {} \
          on.{others}",
         name(&holder),
         seconds(open),
-        row.topic,
-        row.partition,
+        place(row),
         stable(row)?,
     );
     let advice = format!("The consumers are not the cause. {}", remedy(&holder));
-    let told = told(Kind::OpenTransaction, finding, &advice);
-    Some(proto::Diagnosis { topic: row.topic.clone(), partition: row.partition, ..told })
+    Some(at(row, told(Kind::OpenTransaction, finding, &advice)))
 }
 
 fn name(holder: &BlockingTransaction) -> String {
