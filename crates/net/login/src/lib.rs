@@ -6,6 +6,7 @@
 //! | [`Policy`] | one for each listener: whether clients must authenticate, and which proxies are believed |
 //! | [`Stranger`] | a connection that has not authenticated yet, limited in number and time (S1) |
 //! | [`Roster`] | the open connections, with their names and rates |
+//! | [`Room`] | the memory that connections may take |
 //! | [`Exchange`] | the steps of one SASL authentication |
 //! | [`HttpSession`] | the `authorization` headers of one gRPC or HTTP connection |
 //! | [`Ticket`] | proves an identity again without the password, for the console |
@@ -20,6 +21,7 @@ mod http;
 mod log_limit;
 mod passwords;
 mod policy;
+mod room;
 mod roster;
 #[cfg(test)]
 mod tests;
@@ -32,6 +34,7 @@ pub use exchange::{Exchange, Login, MESSAGE_BYTES_MAX, Step};
 pub use http::HttpSession;
 pub use log_limit::LogLimit;
 pub use policy::{Policy, Stranger, TooManyStrangers};
+pub use room::{Memory, Room, Taken};
 pub use roster::{Connected, Names, Roster, RosterEntry};
 pub use thalweg_auth::{Failure, Mechanism, Users};
 pub use ticket::Ticket;

@@ -3,7 +3,6 @@
 //! An accept that fails (out of file descriptors, a peer that is gone again) never ends the loop; it pauses it, because such an
 //! error is there again at once.
 
-use std::any::Any;
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -13,20 +12,22 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::future::select;
+use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _};
 use http::header::USER_AGENT;
 use parking_lot::Mutex;
-use thalweg_login::{HttpSession, Policy, RosterEntry};
+use thalweg_login::{HttpSession, RosterEntry, Taken};
 use thalweg_tls::{Acceptor, NodeIdentity};
 use thalweg_types::{Caller, Proof};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, ReadBuf};
 use tokio::sync::watch;
 use tokio::time::Sleep;
-use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use crate::context::ClientId;
 use crate::nodes::NodeTls;
+use crate::server::ServerOptions;
 use crate::simulation::Io;
+use crate::watched::{Watched, Watcher};
 
 /// Pause after a failed accept: long enough not to burn a processor, short enough not to be felt.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -34,14 +35,16 @@ const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// How long a connection may stay open without sending a single byte. Every real client sends something at once.
 pub(crate) const FIRST_BYTE_TIME_MAX: Duration = Duration::from_secs(10);
 
+/// New connections, each with its client's address if it comes over the network.
+pub(crate) type Incoming<IO> = BoxStream<'static, io::Result<(IO, Option<SocketAddr>)>>;
+
+/// Those that are let in.
+pub(crate) type Admitted<IO> = BoxStream<'static, Connection<IO>>;
+
 /// What the connections of one server share.
-#[derive(Debug, Clone)]
 pub(crate) struct Gate {
-    listener: String,
-    total_max: usize,
-    per_ip_max: usize,
+    options: ServerOptions,
     open: Arc<Mutex<Open>>,
-    policy: Option<Policy>,
     /// True once connections that are still open shall break off.
     closing: watch::Receiver<bool>,
 }
@@ -59,6 +62,8 @@ struct Open {
 struct Place {
     open: Arc<Mutex<Open>>,
     ip: Option<IpAddr>,
+    closing: watch::Receiver<bool>,
+    _memory: Taken,
     /// Counts the connection as unauthenticated until it has authenticated. `None` without a policy.
     session: Option<Arc<HttpSession>>,
     /// `None` without a policy too.
@@ -68,99 +73,65 @@ struct Place {
 impl Gate {
     /// Limits the connections, in total and from one address. Further ones are closed at once, because a connection that queued behind idle
     /// ones might never get a place.
-    pub(crate) fn new(
-        listener: String,
-        total_max: usize,
-        per_ip_max: usize,
-        closing: watch::Receiver<bool>,
-    ) -> Self {
-        let (total_max, per_ip_max) = (total_max.max(1), per_ip_max.max(1));
-        Self { listener, total_max, per_ip_max, open: Arc::default(), policy: None, closing }
+    pub(crate) fn new(mut options: ServerOptions, closing: watch::Receiver<bool>) -> Self {
+        options.connections_max = options.connections_max.max(1);
+        options.connections_per_ip_max = options.connections_per_ip_max.max(1);
+        Self { options, open: Arc::default(), closing }
     }
 
-    pub(crate) fn with_policy(self, policy: Option<Policy>) -> Self {
-        Self { policy, ..self }
+    pub(crate) fn admit<IO: Io>(self, incoming: Incoming<IO>) -> Admitted<IO> {
+        let places = self.with_places(incoming);
+        places.map(|(io, caller, place)| Connection::new(io, caller, place)).boxed()
     }
 
-    /// The connections of `incoming` that are let in.
-    pub(crate) fn admit<I, IO>(
+    /// The same after their TLS handshakes.
+    pub(crate) fn admit_tls<IO: Io>(
         self,
-        incoming: I,
-    ) -> impl Stream<Item = io::Result<Connection<IO>>> + Send
-    where
-        I: Stream<Item = io::Result<IO>> + Send + Unpin + 'static,
-        IO: Connected + Send + 'static,
-    {
-        self.clone().with_places(incoming).map(move |(io, caller, place)| {
-            Ok(Connection::new(io, caller, place, self.closing.clone(), FIRST_BYTE_TIME_MAX))
-        })
-    }
-
-    /// The same after their TLS handshakes. Each has a task of its own, and holds its place meanwhile.
-    pub(crate) fn admit_tls<I, IO>(
-        self,
-        incoming: I,
+        incoming: Incoming<IO>,
         tls: Acceptor,
-    ) -> impl Stream<Item = io::Result<Connection<Box<dyn Io>>>> + Send
-    where
-        I: Stream<Item = io::Result<IO>> + Send + Unpin + 'static,
-        IO: Connected + Io,
-    {
-        let closing = self.closing.clone();
-        let handshakes = self.with_places(incoming).map(move |(io, mut caller, place)| {
-            let (tls, closing) = (tls.clone(), closing.clone());
-            tokio::spawn(async move {
+    ) -> Admitted<Box<dyn Io>> {
+        after_handshakes(self.with_places(incoming).map(move |(io, mut caller, place)| {
+            let tls = tls.clone();
+            async move {
                 let stream = tls.accept(io, caller.peer).await?;
                 caller.identity = stream.identity().clone();
-                let io: Box<dyn Io> = Box::new(stream);
-                Some(Connection::new(io, caller, place, closing, FIRST_BYTE_TIME_MAX))
-            })
-        });
-        handshakes
-            .buffer_unordered(usize::MAX)
-            .filter_map(|ended| std::future::ready(ended.ok().flatten().map(Ok)))
+                Some(Connection::new(Box::new(stream) as Box<dyn Io>, caller, place))
+            }
+        }))
     }
 
     /// The same for a listener between nodes.
-    pub(crate) fn admit_nodes<I, IO>(
+    pub(crate) fn admit_nodes<IO: Io>(
         self,
-        incoming: I,
-        nodes: NodeTls,
-    ) -> impl Stream<Item = io::Result<Connection<Box<dyn Io>>>> + Send
-    where
-        I: Stream<Item = io::Result<IO>> + Send + Unpin + 'static,
-        IO: Connected + Io,
-    {
-        let (closing, acceptor) = (self.closing.clone(), nodes.acceptor(self.total_max));
-        let handshakes = self.with_places(incoming).map(move |(io, caller, place)| {
-            let (acceptor, closing) = (acceptor.clone(), closing.clone());
-            tokio::spawn(async move {
+        incoming: Incoming<IO>,
+        nodes: &NodeTls,
+    ) -> Admitted<Box<dyn Io>> {
+        let acceptor = nodes.acceptor(self.options.connections_max);
+        after_handshakes(self.with_places(incoming).map(move |(io, caller, place)| {
+            let acceptor = acceptor.clone();
+            async move {
                 let (io, node) = acceptor.accept(io, caller.peer).await?;
-                let connection = Connection::new(io, caller, place, closing, FIRST_BYTE_TIME_MAX);
-                Some(Connection { node, ..connection })
-            })
-        });
-        handshakes
-            .buffer_unordered(usize::MAX)
-            .filter_map(|ended| std::future::ready(ended.ok().flatten().map(Ok)))
+                let mut connection = Connection::new(io, caller, place);
+                connection.watcher.node = node;
+                Some(connection)
+            }
+        }))
     }
 
-    fn with_places<I, IO>(self, incoming: I) -> impl Stream<Item = (IO, Caller, Place)> + Send
-    where
-        I: Stream<Item = io::Result<IO>> + Send + Unpin + 'static,
-        IO: Connected + Send + 'static,
-    {
+    fn with_places<IO: Io>(
+        self,
+        incoming: Incoming<IO>,
+    ) -> impl Stream<Item = (IO, Caller, Place)> + Send {
         futures_util::stream::unfold((self, incoming), |(gate, mut incoming)| async move {
             loop {
                 match incoming.next().await? {
-                    Ok(io) => {
-                        let peer = peer_of(&io);
+                    Ok((io, peer)) => {
                         // An IPv4 address counts the same when it is mapped to IPv6.
                         let ip = peer.map(|peer| peer.ip().to_canonical());
                         // Dropped without a place, and so closed.
                         let Some(mut place) = gate.place(ip) else { continue };
-                        let caller = Caller::anonymous(&gate.listener, peer);
-                        if let Some(policy) = &gate.policy {
+                        let caller = Caller::anonymous(&gate.options.name, peer);
+                        if let Some(policy) = &gate.options.policy {
                             let Ok(stranger) = policy.admit(peer) else { continue };
                             place.session = Some(Arc::new(HttpSession::new(policy, stranger)));
                             place.listed = Some(Arc::new(policy.roster().enter("gRPC", &caller)));
@@ -177,27 +148,32 @@ impl Gate {
     }
 
     fn place(&self, ip: Option<IpAddr>) -> Option<Place> {
+        let ServerOptions { connections_max, connections_per_ip_max, room, tls, .. } =
+            &self.options;
+        let _memory = room.take_connection("gRPC connections", tls.is_some())?;
         let mut open = self.open.lock();
-        if open.total >= self.total_max {
+        if open.total >= *connections_max {
             return None;
         }
         if let Some(ip) = ip {
-            let of_ip = open.by_ip.get(&ip).copied().unwrap_or_default();
-            if of_ip >= self.per_ip_max {
+            let of_ip = open.by_ip.entry(ip).or_default();
+            if *of_ip >= *connections_per_ip_max {
                 return None;
             }
-            open.by_ip.insert(ip, of_ip + 1);
+            *of_ip += 1;
         }
         open.total += 1;
-        Some(Place { open: Arc::clone(&self.open), ip, session: None, listed: None })
+        let (open, closing) = (Arc::clone(&self.open), self.closing.clone());
+        Some(Place { open, ip, closing, _memory, session: None, listed: None })
     }
 }
 
-/// `None`: it does not come over the network.
-fn peer_of<IO: Connected>(io: &IO) -> Option<SocketAddr> {
-    let info = io.connect_info();
-    let info = (&info as &dyn Any).downcast_ref::<TcpConnectInfo>()?;
-    info.remote_addr()
+/// Each handshake has a task of its own, and holds its place meanwhile.
+fn after_handshakes<IO: Io, F: Future<Output = Option<Connection<IO>>> + Send + 'static>(
+    handshakes: impl Stream<Item = F> + Send + 'static,
+) -> Admitted<IO> {
+    let ended = handshakes.map(tokio::spawn).buffer_unordered(usize::MAX);
+    ended.filter_map(|ended| std::future::ready(ended.ok().flatten())).boxed()
 }
 
 impl Drop for Place {
@@ -215,27 +191,23 @@ impl Drop for Place {
 }
 
 /// One admitted connection.
-pub(crate) struct Connection<IO> {
-    io: IO,
+pub(crate) type Connection<IO> = Watched<IO, Client>;
+
+pub(crate) struct Client {
     caller: Arc<Caller>,
-    node: Option<NodeIdentity>,
+    /// The node that has authenticated on this connection.
+    pub(crate) node: Option<NodeIdentity>,
     closing: Pin<Box<dyn Future<Output = ()> + Send>>,
     /// The deadline for the first byte; `None` once it has arrived.
     first_byte_due: Option<Pin<Box<Sleep>>>,
-    /// Was read from `io`, and is the next byte to be read from here.
+    /// Was read already, and is the next byte to be read again.
     peeked: Option<u8>,
     place: Place,
 }
 
-impl<IO> Connection<IO> {
-    /// The connection must send its first byte within `first_byte_time_max`.
-    fn new(
-        io: IO,
-        caller: Caller,
-        place: Place,
-        mut closing: watch::Receiver<bool>,
-        first_byte_time_max: Duration,
-    ) -> Self {
+impl<IO: Io> Connection<IO> {
+    fn new(io: IO, caller: Caller, place: Place) -> Self {
+        let mut closing = place.closing.clone();
         let stranger = place.session.clone().filter(|session| session.is_stranger());
         let closing = Box::pin(async move {
             // A server that is gone without a word (its sender dropped) ends its connections as well.
@@ -245,16 +217,20 @@ impl<IO> Connection<IO> {
                 None => drop(closed.await),
             }
         });
-        let first_byte_due = Some(Box::pin(tokio::time::sleep(first_byte_time_max)));
+        let first_byte_due = Some(Box::pin(tokio::time::sleep(FIRST_BYTE_TIME_MAX)));
         let caller = Arc::new(caller);
-        Self { io, caller, node: None, closing, first_byte_due, peeked: None, place }
+        let watcher = Client { caller, node: None, closing, first_byte_due, peeked: None, place };
+        Self { io, watcher }
     }
 
-    /// The node that has authenticated on this connection.
-    pub(crate) fn node(&self) -> Option<NodeIdentity> {
-        self.node
+    /// Waits for the next byte, and leaves it to be read again.
+    pub(crate) async fn peek(&mut self) -> io::Result<u8> {
+        let byte = self.read_u8().await?;
+        Ok(*self.watcher.peeked.insert(byte))
     }
+}
 
+impl Client {
     pub(crate) fn arrival(&self) -> Arrival {
         // Most connections have nothing to find out, and their calls need not pay for it.
         let has_certificate = self.caller.identity.proof == Proof::Certificate;
@@ -262,24 +238,12 @@ impl<IO> Connection<IO> {
         let listed = self.place.listed.clone();
         Arrival { caller: Arc::clone(&self.caller), node: self.node, session, listed }
     }
-
-    fn count_out(&self, bytes: usize) -> usize {
-        self.place.listed.iter().for_each(|listed| listed.count_out(bytes));
-        bytes
-    }
 }
 
-impl<IO: AsyncRead + Unpin> Connection<IO> {
-    /// Waits for the next byte, and leaves it to be read again.
-    pub(crate) async fn peek(&mut self) -> io::Result<u8> {
-        let byte = self.read_u8().await?;
-        Ok(*self.peeked.insert(byte))
-    }
-}
-
-impl<IO: AsyncRead + Unpin> AsyncRead for Connection<IO> {
+impl Watcher for Client {
     fn poll_read(
-        mut self: Pin<&mut Self>,
+        &mut self,
+        io: Pin<&mut impl AsyncRead>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
@@ -292,7 +256,7 @@ impl<IO: AsyncRead + Unpin> AsyncRead for Connection<IO> {
             return Poll::Ready(Ok(()));
         }
         let before = buffer.filled().len();
-        let read = Pin::new(&mut self.io).poll_read(cx, buffer);
+        let read = io.poll_read(cx, buffer);
         self.place.listed.iter().for_each(|listed| listed.count_in(buffer.filled().len() - before));
         if let Some(due) = &mut self.first_byte_due {
             if buffer.filled().len() > before {
@@ -303,35 +267,9 @@ impl<IO: AsyncRead + Unpin> AsyncRead for Connection<IO> {
         }
         read
     }
-}
 
-impl<IO: AsyncWrite + Unpin> AsyncWrite for Connection<IO> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write(cx, bytes).map_ok(|bytes| self.count_out(bytes))
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write_vectored(cx, slices).map_ok(|bytes| self.count_out(bytes))
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.io.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_shutdown(cx)
+    fn note_written(&self, bytes: usize) {
+        self.place.listed.iter().for_each(|listed| listed.count_out(bytes));
     }
 }
 
@@ -372,8 +310,10 @@ impl Arrival {
 mod tests {
     use super::*;
 
-    fn gate(total_max: usize, per_ip_max: usize) -> Gate {
-        Gate::new("test".to_owned(), total_max, per_ip_max, watch::channel(false).1)
+    fn gate(connections_max: usize, connections_per_ip_max: usize) -> Gate {
+        let options =
+            ServerOptions { connections_max, connections_per_ip_max, ..Default::default() };
+        Gate::new(options, watch::channel(false).1)
     }
 
     #[test]
@@ -393,35 +333,21 @@ mod tests {
         assert_eq!((open.total, open.by_ip.len()), (0, 0));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn who_says_nothing_is_not_listened_to_for_ever() {
-        use tokio::io::AsyncReadExt as _;
-        let gate = gate(1, 1);
-        let time_max = Duration::from_millis(50);
+        let (_close, closing) = watch::channel(false);
+        let gate = Gate { closing, ..gate(1, 1) };
         let (silent, _other) = tokio::io::duplex(16);
-        let closing = watch::channel(false);
-        let mut silent = Connection::new(
-            silent,
-            Caller::local(),
-            gate.place(None).unwrap(),
-            closing.1.clone(),
-            time_max,
-        );
+        let mut silent = Connection::new(silent, Caller::local(), gate.place(None).unwrap());
         let error = silent.read_u8().await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
         drop(silent);
         let (spoken, mut other) = tokio::io::duplex(16);
-        let mut spoken = Connection::new(
-            spoken,
-            Caller::local(),
-            gate.place(None).unwrap(),
-            closing.1.clone(),
-            time_max,
-        );
+        let mut spoken = Connection::new(spoken, Caller::local(), gate.place(None).unwrap());
         tokio::io::AsyncWriteExt::write_all(&mut other, b"x").await.unwrap();
         assert_eq!(spoken.read_u8().await.unwrap(), b'x');
         let more = spoken.read_u8();
-        let waiting = tokio::time::timeout(5 * time_max, more).await;
+        let waiting = tokio::time::timeout(5 * FIRST_BYTE_TIME_MAX, more).await;
         assert!(waiting.is_err(), "it may be silent from then on: it is asked whether it lives");
     }
 }

@@ -13,7 +13,8 @@ use tower::BoxError;
 use crate::channel::{InvalidEndpoint, address_of, connected_by, tuned, uri};
 use crate::nodes::NodeTls;
 use crate::simulation::{self, Io};
-use crate::traffic::{Meter, Metered, Purpose, Traffic};
+use crate::traffic::{Meter, Purpose, Traffic};
+use crate::watched::Watched;
 
 /// A name may still point to an address that nobody has any more, where nothing answers. So the first attempts are short, and each looks the
 /// name up again. The last one has the rest of the caller's time.
@@ -61,7 +62,7 @@ impl Dialer {
             Some(tls) => Box::pin(tls.connect(address, role)).await?,
         };
         let Some(meter) = self.meter.clone() else { return Ok(io) };
-        Ok(Box::new(Metered { io, meter }))
+        Ok(Box::new(Watched { io, watcher: meter }))
     }
 }
 

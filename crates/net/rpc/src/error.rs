@@ -152,16 +152,6 @@ impl Error {
     pub fn grpc_code(&self) -> Code {
         self.status.unwrap_or_else(|| codes::grpc_code(self.code))
     }
-
-    /// As a detail inside an answer.
-    pub fn to_detail(&self) -> proto::ErrorDetail {
-        wire::to_detail(self)
-    }
-
-    /// From a detail inside an answer. Codes this build does not know become [`ErrorCode::UnknownServerError`], keeping the rest.
-    pub fn from_detail(detail: proto::ErrorDetail) -> Self {
-        wire::from_detail(detail)
-    }
 }
 
 impl fmt::Display for Error {
@@ -186,18 +176,6 @@ impl From<Panicked> for Error {
 impl From<ErrorCode> for Error {
     fn from(code: ErrorCode) -> Self {
         Self::new(code, code.name())
-    }
-}
-
-impl From<Error> for Status {
-    fn from(error: Error) -> Self {
-        wire::to_status(&error)
-    }
-}
-
-impl From<Status> for Error {
-    fn from(status: Status) -> Self {
-        wire::from_status(&status)
     }
 }
 

@@ -13,31 +13,30 @@
 //! It replaces a [`Channel`] under a generated client. It looks only at the start of a response: if a stream breaks later, its reader must
 //! open it again.
 
-mod body;
-
 use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use http::{Request, Response};
+use http_body_util::{BodyExt as _, Full};
 use parking_lot::Mutex;
 use thalweg_tls::Role;
 use thalweg_types::{ErrorCode, Outcome};
 use tokio::time::{Instant, sleep, timeout_at};
-use tonic::Status;
 use tonic::body::Body;
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 use tower::{Service, ServiceExt as _};
 
-pub(crate) use self::body::Whole;
-use self::body::collect;
 use crate::channel::InvalidEndpoint;
 use crate::dialer::Dialer;
 use crate::error::Error;
+use crate::limits::REQUEST_BYTES_MAX;
 use crate::stack::deadline::grpc_timeout;
+use crate::stack::refusal;
 
 /// Connections kept: those it began with, and where hints have pointed.
 const CHANNELS_MAX: usize = 32;
@@ -209,7 +208,7 @@ impl Several {
                 Tried::Answered(response) => return response,
                 Tried::Elsewhere { hint, error } => (hint, error),
                 Tried::Unknown(error) if repeatable => (None, error),
-                Tried::Unknown(error) => return Status::from(error).into_http(),
+                Tried::Unknown(error) => return refusal(error),
             };
             // The last try may have had only a moment, and its timeout would hide why the others failed.
             match (error.code, &earlier) {
@@ -226,14 +225,14 @@ impl Several {
                 if was_told { tries > 1 } else { tries % self.known.lock().round.len() == 0 };
             let waited = if pause { jittered(wait) } else { Duration::ZERO };
             if Instant::now() + waited >= end {
-                return Status::from(error).into_http();
+                return refusal(error);
             }
             if pause {
                 sleep(waited).await;
                 wait = (wait * 2).min(self.options.wait_max);
                 // The wait may have been longer than asked for: a try without time would only make a sure outcome an unknown one.
                 if Instant::now() >= end {
-                    return Status::from(error).into_http();
+                    return refusal(error);
                 }
             }
         }
@@ -253,7 +252,7 @@ impl Several {
                 return Tried::Elsewhere { hint: None, error: error.not_applied() };
             }
         };
-        let mut request = Request::new(Body::new(Whole::new(body.clone())));
+        let mut request = Request::new(Body::new(Full::new(body.clone())));
         *request.method_mut() = parts.method.clone();
         *request.uri_mut() = parts.uri.clone();
         *request.version_mut() = parts.version;
@@ -317,13 +316,22 @@ impl Drop for GivenUp<'_> {
     }
 }
 
-fn judge(response: Response<Body>) -> Tried {
-    let Some(status) = Status::from_header_map(response.headers()) else {
-        return Tried::Answered(response);
-    };
-    if status.code() == tonic::Code::Ok {
-        return Tried::Answered(response);
+/// The whole of a request's body, so that it can be sent again: one message, which exists already.
+async fn collect(mut body: Body) -> Result<Bytes, Status> {
+    let mut whole = BytesMut::new();
+    while let Some(frame) = body.frame().await {
+        let data = frame?.into_data().unwrap_or_default();
+        if whole.len() + data.len() > REQUEST_BYTES_MAX {
+            return Err(Status::resource_exhausted("the request is too large to be retried"));
+        }
+        whole.extend_from_slice(&data);
     }
+    Ok(whole.freeze())
+}
+
+fn judge(response: Response<Body>) -> Tried {
+    let failed = Status::from_header_map(response.headers()).filter(|it| it.code() != Code::Ok);
+    let Some(status) = failed else { return Tried::Answered(response) };
     let error = Error::from(status);
     match (error.code, error.outcome) {
         (ErrorCode::NotController, Outcome::NotApplied) => {

@@ -42,6 +42,7 @@ mod socket;
 pub mod stack;
 mod traffic;
 pub mod unsent;
+mod watched;
 
 pub use channel::{InvalidEndpoint, channel, channel_in_memory, channel_tls};
 pub use context::{
@@ -55,7 +56,7 @@ pub use limits::{
     HEADER_LIST_BYTES_MAX, MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, STREAMS_PER_CONNECTION_MAX,
     request_memory_bytes,
 };
-pub use memory::{MemoryConnector, MemoryIncoming, memory_listener};
+pub use memory::MemoryConnector;
 pub use routes::{GrpcService, Routes};
 pub use server::{Server, ServerHandle, ServerOptions};
 pub use stack::admission::StreamLimit;

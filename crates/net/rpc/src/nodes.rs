@@ -9,20 +9,19 @@
 //! Neighbouring rows work together, so rolling restarts lead from the first to the last and back. A refused certificate is never a reason
 //! to dial plain: the fault would stay hidden until it locks the node out.
 
-mod counted;
 pub mod permissions;
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use thalweg_tls::{ConnectError, Node, NodeAcceptor, NodeIdentity, Role};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tower::BoxError;
 
-use self::counted::{Count, Counted};
 use crate::accept::FIRST_BYTE_TIME_MAX;
 use crate::dialer::plain;
 use crate::simulation::Io;
+use crate::watched::{Watched, Watcher};
 
 /// The first byte of a TLS handshake.
 const TLS_RECORD: u8 = 0x16;
@@ -34,6 +33,11 @@ pub struct NodeTls {
     /// `None` if they are refused.
     plain: Option<Count>,
 }
+
+/// Each open connection holds a weak reference, so their number is that of the connections.
+type Count = Arc<()>;
+
+impl Watcher for Weak<()> {}
 
 /// The listening side of a [`NodeTls`].
 #[derive(Clone)]
@@ -67,7 +71,7 @@ impl NodeTls {
 
     /// Plain connections that are open now, accepted or dialled.
     pub fn plain_connections(&self) -> usize {
-        self.plain.as_ref().map_or(0, Count::get)
+        self.plain.as_ref().map_or(0, Arc::weak_count)
     }
 
     pub(crate) fn acceptor(&self, connections_max: usize) -> Acceptor {
@@ -85,11 +89,15 @@ impl NodeTls {
             let fallback = plain(address).await?;
             handshake = self.node.connect(role, plain(address).await?).await;
             if handshake.as_ref().is_err_and(may_lack_tls) {
-                return Ok(Box::new(Counted::new(fallback, count)));
+                return Ok(counted(fallback, count));
             }
         }
         Ok(Box::new(handshake?))
     }
+}
+
+fn counted(io: impl Io, count: &Count) -> Box<dyn Io> {
+    Box::new(Watched { io, watcher: Arc::downgrade(count) })
 }
 
 fn may_lack_tls(error: &ConnectError) -> bool {
@@ -109,7 +117,7 @@ impl Acceptor {
             let first =
                 tokio::time::timeout(FIRST_BYTE_TIME_MAX, io.fill_buf()).await.ok()?.ok()?;
             if *first.first()? != TLS_RECORD {
-                return Some((Box::new(Counted::new(io, count)), None));
+                return Some((counted(io, count), None));
             }
         }
         let stream = self.tls.accept(io, peer).await?;

@@ -15,7 +15,7 @@ use tower::util::BoxCloneSyncService;
 
 use crate::error::Error;
 use crate::frames;
-use crate::stack::CallService;
+use crate::stack::{CallService, refusal};
 
 /// Answers gRPC calls.
 pub type GrpcService = BoxCloneSyncService<Request<Body>, Response<Body>, !>;
@@ -96,9 +96,7 @@ impl Routes {
 
     /// Full names of the services, sorted.
     pub fn names(&self) -> Vec<&'static str> {
-        let mut names: Vec<_> = self.services.keys().copied().collect();
-        names.sort_unstable();
-        names
+        self.services.keys().copied().collect()
     }
 
     /// Names of those that are counted apart.
@@ -122,7 +120,7 @@ impl Service<Request<Body>> for Routes {
             None => {
                 let message = format!("unknown gRPC service: {}", request.uri().path());
                 let error = Error::new(ErrorCode::UnsupportedVersion, message);
-                std::future::ready(Ok(tonic::Status::from(error).into_http())).boxed()
+                std::future::ready(Ok(refusal(error))).boxed()
             }
         }
     }

@@ -6,32 +6,31 @@ mod request;
 mod response;
 mod windows;
 
+use std::any::Any;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::BoxStream;
-use futures_util::{Stream, StreamExt as _};
-use thalweg_login::Policy;
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
+use thalweg_login::{Policy, Room};
 use thalweg_panics::essential;
 use thalweg_tls::Acceptor;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tonic::transport::server::{Connected, TcpIncoming};
+use tonic::transport::server::{Connected, TcpConnectInfo, TcpIncoming};
 
-use crate::accept::{Connection, Gate};
+use crate::accept::{Admitted, Gate, Incoming};
 use crate::limits::UNREAD_PARTS;
 use crate::memory::{MemoryConnector, memory_listener};
 use crate::nodes::NodeTls;
 use crate::proxied;
 use crate::routes::{GrpcService, Routes};
 use crate::simulation::Io;
+use crate::stack;
 use crate::stack::admission::StreamLimit;
 use crate::stack::observe::{CallObserver, NoObserver};
-use crate::stack::{self, StackOptions};
 use crate::unsent::Budget;
 
 /// What a server allows.
@@ -49,6 +48,8 @@ pub struct ServerOptions {
     pub connections_max: usize,
     /// The same for one IP address.
     pub connections_per_ip_max: usize,
+    /// A connection that finds no memory here is closed at once too.
+    pub room: Room,
     /// Calls at work at a time on all connections together. The same for each service that is counted apart.
     pub calls_max: usize,
     /// `None`: streams count as calls.
@@ -88,6 +89,7 @@ impl Default for ServerOptions {
             policy: None,
             connections_max: 10_000,
             connections_per_ip_max: usize::MAX,
+            room: Room::default(),
             calls_max: 8_192,
             streams: None,
             // Eight of the largest messages at a time, or some thousand of the usual ones.
@@ -128,62 +130,53 @@ impl Server {
     }
 
     /// Serves whatever connections come in, as in a simulation.
-    pub fn serve_incoming<I, IO>(self, incoming: I, routes: Routes) -> ServerHandle
-    where
-        I: Stream<Item = io::Result<IO>> + Send + Unpin + 'static,
-        IO: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
-    {
-        self.run(incoming, None, routes)
+    pub fn serve_incoming<IO: Io + Connected>(
+        self,
+        incoming: impl Stream<Item = io::Result<IO>> + Send + 'static,
+        routes: Routes,
+    ) -> ServerHandle {
+        let with_peer = |io: IO| {
+            let info = io.connect_info();
+            (io, (&info as &dyn Any).downcast_ref().and_then(TcpConnectInfo::remote_addr))
+        };
+        self.run(incoming.map_ok(with_peer).boxed(), None, routes)
     }
 
     /// Serves callers in this process; the connector makes channels ([`crate::channel_in_memory`]).
     pub fn serve_in_memory(self, routes: Routes) -> (ServerHandle, MemoryConnector) {
         let (connector, incoming) = memory_listener();
-        (self.run(incoming, None, routes), connector)
+        (self.serve_incoming(incoming, routes), connector)
     }
 
-    fn run<I, IO>(self, incoming: I, local_addr: Option<SocketAddr>, routes: Routes) -> ServerHandle
-    where
-        I: Stream<Item = io::Result<IO>> + Send + Unpin + 'static,
-        IO: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
-    {
+    fn run<IO: Io>(
+        self,
+        incoming: Incoming<IO>,
+        address: Option<SocketAddr>,
+        routes: Routes,
+    ) -> ServerHandle {
         let (close, closing) = watch::channel(false);
-        let ServerOptions { name, tls, connections_max, connections_per_ip_max, .. } =
-            self.options.clone();
-        let gate = Gate::new(name, connections_max, connections_per_ip_max, closing)
-            .with_policy(self.options.policy.clone());
-        if let Some(nodes) = self.options.nodes.clone() {
-            let admitted = gate.admit_nodes(incoming, nodes).boxed();
-            return self.spawn(admitted, close, local_addr, routes);
-        }
-        match tls {
-            None => self.spawn(gate.admit(incoming).boxed(), close, local_addr, routes),
-            Some(tls) => {
-                self.spawn(gate.admit_tls(incoming, tls).boxed(), close, local_addr, routes)
-            }
+        let gate = Gate::new(self.options.clone(), closing);
+        match (self.options.nodes.clone(), self.options.tls.clone()) {
+            (Some(tls), _) => self.spawn(gate.admit_nodes(incoming, &tls), close, address, routes),
+            (None, Some(tls)) => self.spawn(gate.admit_tls(incoming, tls), close, address, routes),
+            (None, None) => self.spawn(gate.admit(incoming), close, address, routes),
         }
     }
 
     fn spawn<IO: Io>(
         self,
-        admitted: BoxStream<'static, io::Result<Connection<IO>>>,
+        admitted: Admitted<IO>,
         close: watch::Sender<bool>,
         local_addr: Option<SocketAddr>,
         mut routes: Routes,
     ) -> ServerHandle {
-        let stack_options = StackOptions {
-            calls_max: self.options.calls_max,
-            streams: self.options.streams,
-            call_time_max: self.options.call_time_max,
-            request_bytes_max: self.options.request_bytes_max,
-        };
         let frames = routes.frames.take();
         let unread = Budget::new(self.options.request_bytes_max / UNREAD_PARTS);
-        let service = stack::around(routes, &stack_options, self.observer);
+        let service = stack::around(routes, &self.options, self.observer);
         let kept = GrpcService::new(service.clone());
         let (stop, mut stopped) = watch::channel(false);
         let incoming = match frames {
-            Some(frames) => frames.filter(admitted).boxed(),
+            Some(frames) => frames.filter(admitted),
             None => admitted,
         };
         let task = tokio::spawn(essential("a gRPC listener", async move {

@@ -9,13 +9,12 @@
 
 use std::collections::VecDeque;
 use std::marker::PhantomData;
-use std::pin::Pin;
 
 use bytes::{Buf, BufMut as _, Bytes, BytesMut};
 use futures_util::Stream;
 use http::header::{CONTENT_TYPE, TE};
 use http::{HeaderValue, Method, Request, Response, Uri, Version};
-use http_body::Body as _;
+use http_body_util::{BodyExt as _, Full};
 use prost::Message;
 use thalweg_proto::stubs::slices::put_prefix;
 use thalweg_proto::stubs::{self, Decode};
@@ -58,8 +57,7 @@ pub async fn call<M: Message + Default>(
     let mut framed = BytesMut::with_capacity(PREFIX_BYTES + bytes);
     put_prefix(MESSAGE, bytes, &mut framed);
     message.encode(&mut framed).expect("the buffer grows");
-    let body = Body::new(crate::leader::Whole::new(framed.freeze()));
-    let mut request = Request::new(body);
+    let mut request = Request::new(Body::new(Full::new(framed.freeze())));
     *request.method_mut() = Method::POST;
     *request.version_mut() = Version::HTTP_2;
     *request.uri_mut() = Uri::from_static(path);
@@ -98,8 +96,7 @@ impl<M: Message + Default> Messages<M> {
             if let Some(message) = self.arrived_message()? {
                 return Ok(Some(message));
             }
-            let frame = std::future::poll_fn(|cx| Pin::new(&mut self.body).poll_frame(cx)).await;
-            let Some(frame) = frame.transpose()? else {
+            let Some(frame) = self.body.frame().await.transpose()? else {
                 return if self.is_ended && !self.arrived.has_remaining() {
                     Ok(None)
                 } else {

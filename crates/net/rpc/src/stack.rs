@@ -12,33 +12,29 @@
 //! No layer fails: each answers with a typed [`Error`] instead of calling the one below. No layer or service waits to become ready
 //! either, so a layer calls the next one directly. Cloning it for each call would touch counters that all threads share.
 
-pub mod admission;
+pub(crate) mod admission;
 mod body;
-pub mod deadline;
-pub mod detail;
+pub(crate) mod deadline;
+mod detail;
 pub mod identify;
 mod inflate;
-pub mod intake;
-pub mod observe;
-pub mod roles;
+pub(crate) mod intake;
+pub(crate) mod observe;
+mod roles;
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use http::{Request, Response};
 use tonic::body::Body;
-use tower::{Service, ServiceBuilder};
+use tower::{Service, service_fn};
 
 use crate::error::Error;
 use crate::routes::Routes;
-use admission::AdmissionLayer;
-use deadline::DeadlineLayer;
-use detail::DetailLayer;
-use identify::IdentifyLayer;
-use intake::IntakeLayer;
-use observe::{CallObserver, ObserveLayer};
-use roles::RolesLayer;
+use crate::server::ServerOptions;
+use admission::Admission;
+use intake::Intake;
+use observe::CallObserver;
 
 /// Health checks are answered even by a server that refuses everything else, or it would be restarted for being busy.
 const HEALTH_PATH: &str = "/grpc.health.v1.Health/";
@@ -71,34 +67,39 @@ impl<S> CallService for S where
 /// What a layer's call returns.
 type Answer = Pin<Box<dyn Future<Output = Result<Response<Body>, !>> + Send>>;
 
-/// The limits of the stack.
-#[derive(Debug, Clone)]
-pub(crate) struct StackOptions {
-    pub(crate) calls_max: usize,
-    pub(crate) streams: Option<admission::StreamLimit>,
-    pub(crate) call_time_max: Duration,
-    pub(crate) request_bytes_max: usize,
-}
-
-/// The whole stack around the routes.
+/// The whole stack around the routes, built from the inside out.
 pub(crate) fn around(
     routes: Routes,
-    options: &StackOptions,
+    options: &ServerOptions,
     observer: Arc<dyn CallObserver>,
 ) -> impl CallService + Sync + use<> {
-    ServiceBuilder::new()
-        .layer(ObserveLayer::new(observer))
-        .layer(DetailLayer)
-        .layer(RolesLayer)
-        .layer(IdentifyLayer)
-        .layer(AdmissionLayer::new(options.calls_max, routes.apart()).with_streams(options.streams))
-        .layer(DeadlineLayer::new(options.call_time_max))
-        .layer(IntakeLayer::new(options.request_bytes_max).with_streams(options.streams))
-        .service(routes)
+    let ServerOptions { calls_max, streams, call_time_max, request_bytes_max, .. } = *options;
+    let admission = Admission::new(calls_max, routes.apart(), streams);
+    let intake = Intake::new(request_bytes_max, streams);
+    let stack = layer(routes, move |inner, request| intake.call(inner, request));
+    let stack = layer(stack, move |inner, request| deadline::call(call_time_max, inner, request));
+    let stack = layer(stack, move |inner, request| admission.call(inner, request));
+    let stack = layer(stack, identify::call);
+    let stack = layer(stack, roles::call);
+    let stack = layer(stack, detail::call);
+    layer(stack, move |inner, request| observe::call(&observer, inner, request))
+}
+
+/// A service that hands each request to `call`, together with the service below.
+fn layer<S: CallService + Sync, A: Future<Output = Result<Response<Body>, !>> + Send + 'static>(
+    mut inner: S,
+    call: impl Fn(&mut S, Request<Body>) -> A + Clone + Send + Sync + 'static,
+) -> impl CallService + Sync {
+    service_fn(move |request| call(&mut inner, request))
+}
+
+/// Answers a call without the service below.
+fn at_once(response: Response<Body>) -> Answer {
+    Box::pin(std::future::ready(Ok(response)))
 }
 
 /// An error as the whole answer to a call.
-fn refusal(error: Error) -> Response<Body> {
+pub(crate) fn refusal(error: Error) -> Response<Body> {
     tonic::Status::from(error).into_http()
 }
 

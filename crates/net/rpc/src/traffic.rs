@@ -4,14 +4,16 @@
 //! once, also with peers of older releases. A connection holds its counters, and a read or write costs one addition.
 
 use std::collections::BTreeMap;
-use std::io::{self, IoSlice};
+use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, ReadBuf};
+
+use crate::watched::Watcher;
 
 /// Bounds the label values of the metrics.
 const RACKS_MAX: usize = 64;
@@ -47,12 +49,6 @@ pub struct RackTraffic {
 pub(crate) struct Meter {
     sent: AtomicU64,
     received: AtomicU64,
-}
-
-/// A connection whose bytes are counted.
-pub(crate) struct Metered<IO> {
-    pub(crate) io: IO,
-    pub(crate) meter: Arc<Meter>,
 }
 
 impl Purpose {
@@ -93,69 +89,38 @@ impl Traffic {
     }
 }
 
-impl<IO> Metered<IO> {
-    fn count_sent(&self, bytes: usize) -> usize {
-        self.meter.sent.fetch_add(bytes as u64, Ordering::Relaxed);
-        bytes
-    }
-}
-
-impl<IO: AsyncRead + Unpin> AsyncRead for Metered<IO> {
+impl Watcher for Arc<Meter> {
     fn poll_read(
-        mut self: Pin<&mut Self>,
+        &mut self,
+        io: Pin<&mut impl AsyncRead>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.io).poll_read(context, buffer))?;
-        self.meter.received.fetch_add((buffer.filled().len() - before) as u64, Ordering::Relaxed);
+        ready!(io.poll_read(context, buffer))?;
+        self.received.fetch_add((buffer.filled().len() - before) as u64, Ordering::Relaxed);
         Poll::Ready(Ok(()))
     }
-}
 
-impl<IO: AsyncWrite + Unpin> AsyncWrite for Metered<IO> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.io).poll_write(context, bytes);
-        written.map_ok(|bytes| self.count_sent(bytes))
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.io).poll_write_vectored(context, slices);
-        written.map_ok(|bytes| self.count_sent(bytes))
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.io.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_shutdown(context)
+    fn note_written(&self, bytes: usize) {
+        self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::IoSlice;
+
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
+    use crate::watched::Watched;
 
     #[tokio::test]
     async fn only_the_bytes_that_a_connection_has_taken_or_given_are_counted() {
         let traffic = Traffic::new("a");
         let (io, mut peer) = tokio::io::duplex(10);
-        let mut metered = Metered { io, meter: traffic.meter(Purpose::Fetch, "b") };
+        let mut metered = Watched { io, watcher: traffic.meter(Purpose::Fetch, "b") };
         metered.write_all(b"four").await.unwrap();
         assert_eq!(metered.write_vectored(&[IoSlice::new(&[0; 99])]).await.unwrap(), 6);
         let mut received = [0; 25];

@@ -51,48 +51,52 @@ struct AnyMessage {
     value: Bytes,
 }
 
-pub(super) fn to_status(error: &Error) -> Status {
-    let code = error.grpc_code();
-    let mut detail = to_detail(error);
-    detail.record_errors.truncate(RECORDS_IN_STATUS_MAX);
-    if let Some(records) = &mut detail.stored_records {
-        records.stored.truncate(SET_BYTES_IN_STATUS_MAX);
-        records.not_stored.truncate(SET_BYTES_IN_STATUS_MAX);
-        detail.record_errors.truncate(RECORDS_BESIDE_SETS_MAX);
+impl From<Error> for Status {
+    fn from(error: Error) -> Self {
+        let code = error.grpc_code();
+        let mut detail = error.to_detail();
+        detail.record_errors.truncate(RECORDS_IN_STATUS_MAX);
+        if let Some(records) = &mut detail.stored_records {
+            records.stored.truncate(SET_BYTES_IN_STATUS_MAX);
+            records.not_stored.truncate(SET_BYTES_IN_STATUS_MAX);
+            detail.record_errors.truncate(RECORDS_BESIDE_SETS_MAX);
+        }
+        let rich = RichStatus {
+            code: code as i32,
+            message: error.message.clone(),
+            details: vec![AnyMessage {
+                type_url: DETAIL_TYPE_URL.to_owned(),
+                value: detail.encode_to_vec().into(),
+            }],
+        };
+        // Most gRPC libraries need a further package to read the detail.
+        let mut metadata = MetadataMap::new();
+        metadata.insert("thalweg-error", MetadataValue::from_static(error.code.name()));
+        let retriable = if error.retriable { "true" } else { "false" };
+        metadata.insert("thalweg-retriable", MetadataValue::from_static(retriable));
+        let details = rich.encode_to_vec().into();
+        Status::with_details_and_metadata(code, error.to_string(), details, metadata)
     }
-    let rich = RichStatus {
-        code: code as i32,
-        message: error.message.clone(),
-        details: vec![AnyMessage {
-            type_url: DETAIL_TYPE_URL.to_owned(),
-            value: detail.encode_to_vec().into(),
-        }],
-    };
-    // Most gRPC libraries need a further package to read the detail.
-    let mut metadata = MetadataMap::new();
-    metadata.insert("thalweg-error", MetadataValue::from_static(error.code.name()));
-    let retriable = if error.retriable { "true" } else { "false" };
-    metadata.insert("thalweg-retriable", MetadataValue::from_static(retriable));
-    let details = rich.encode_to_vec().into();
-    Status::with_details_and_metadata(code, error.to_string(), details, metadata)
 }
 
-pub(super) fn from_status(status: &Status) -> Error {
-    match detail_of(status) {
-        Some(detail) => {
-            let error = from_detail(detail);
-            let expected = codes::grpc_code(error.code);
-            Error { status: (status.code() != expected).then_some(status.code()), ..error }
-        }
-        None if was_never_sent(status) => {
-            Error::new(ErrorCode::NetworkException, status.message()).not_applied()
-        }
-        None if is_from_the_connection(status) => {
-            Error::new(ErrorCode::NetworkException, status.message()).outcome_unknown()
-        }
-        None => {
-            let (code, outcome) = codes::without_detail(status.code());
-            Error { outcome, ..Error::new(code, status.message()) }
+impl From<Status> for Error {
+    fn from(status: Status) -> Self {
+        match detail_of(&status) {
+            Some(detail) => {
+                let error = Self::from_detail(detail);
+                let expected = codes::grpc_code(error.code);
+                Error { status: (status.code() != expected).then_some(status.code()), ..error }
+            }
+            None if was_never_sent(&status) => {
+                Error::new(ErrorCode::NetworkException, status.message()).not_applied()
+            }
+            None if is_from_the_connection(&status) => {
+                Error::new(ErrorCode::NetworkException, status.message()).outcome_unknown()
+            }
+            None => {
+                let (code, outcome) = codes::without_detail(status.code());
+                Error { outcome, ..Error::new(code, status.message()) }
+            }
         }
     }
 }
@@ -129,60 +133,64 @@ fn detail_of(status: &Status) -> Option<proto::ErrorDetail> {
     proto::ErrorDetail::decode(detail.value.clone()).ok()
 }
 
-pub(super) fn to_detail(error: &Error) -> proto::ErrorDetail {
-    let named = |RecordError { index, message }| proto::RecordError { index, message };
-    proto::ErrorDetail {
-        code: error.code.code().into(),
-        name: error.code.name().to_owned(),
-        outcome: match error.outcome {
-            Outcome::NotApplied => proto::Outcome::NotApplied,
-            Outcome::Unknown if error.is_partly_applied() => proto::Outcome::PartlyApplied,
-            Outcome::Unknown => proto::Outcome::Unknown,
+impl Error {
+    /// As a detail inside an answer.
+    pub fn to_detail(&self) -> proto::ErrorDetail {
+        let named = |RecordError { index, message }| proto::RecordError { index, message };
+        proto::ErrorDetail {
+            code: self.code.code().into(),
+            name: self.code.name().to_owned(),
+            outcome: match self.outcome {
+                Outcome::NotApplied => proto::Outcome::NotApplied,
+                Outcome::Unknown if self.is_partly_applied() => proto::Outcome::PartlyApplied,
+                Outcome::Unknown => proto::Outcome::Unknown,
+            }
+            .into(),
+            retriable: self.retriable,
+            message: self.message.clone(),
+            leader: self.leader.as_deref().map(|leader| proto::LeaderHint {
+                topic: leader.partition.topic.to_string(),
+                partition: leader.partition.partition.0,
+                node_id: leader.node_id.0,
+                leader_epoch: leader.leader_epoch.0,
+                endpoint: leader.endpoint.clone().unwrap_or_default(),
+            }),
+            record_errors: self.record_errors.iter().cloned().map(named).collect(),
+            stored_records: self.stored_records.clone(),
+            earlier_batch: self.earlier_batch.clone(),
         }
-        .into(),
-        retriable: error.retriable,
-        message: error.message.clone(),
-        leader: error.leader.as_deref().map(|leader| proto::LeaderHint {
-            topic: leader.partition.topic.to_string(),
-            partition: leader.partition.partition.0,
-            node_id: leader.node_id.0,
-            leader_epoch: leader.leader_epoch.0,
-            endpoint: leader.endpoint.clone().unwrap_or_default(),
-        }),
-        record_errors: error.record_errors.iter().cloned().map(named).collect(),
-        stored_records: error.stored_records.clone(),
-        earlier_batch: error.earlier_batch.clone(),
     }
-}
 
-pub(super) fn from_detail(detail: proto::ErrorDetail) -> Error {
-    let code = i16::try_from(detail.code)
-        .ok()
-        .and_then(ErrorCode::from_code)
-        .filter(|code| *code != ErrorCode::None)
-        .unwrap_or(ErrorCode::UnknownServerError);
-    let outcome = match detail.outcome() {
-        proto::Outcome::NotApplied => Outcome::NotApplied,
-        proto::Outcome::Unknown | proto::Outcome::PartlyApplied | proto::Outcome::Unspecified => {
-            Outcome::Unknown
+    /// From a detail inside an answer. Codes this build does not know become [`ErrorCode::UnknownServerError`], keeping the rest.
+    pub fn from_detail(detail: proto::ErrorDetail) -> Self {
+        let code = i16::try_from(detail.code)
+            .ok()
+            .and_then(ErrorCode::from_code)
+            .filter(|code| *code != ErrorCode::None)
+            .unwrap_or(ErrorCode::UnknownServerError);
+        let outcome = match detail.outcome() {
+            proto::Outcome::NotApplied => Outcome::NotApplied,
+            proto::Outcome::Unknown
+            | proto::Outcome::PartlyApplied
+            | proto::Outcome::Unspecified => Outcome::Unknown,
+        };
+        let mut message = detail.message;
+        cut(&mut message, MESSAGE_BYTES_MAX);
+        let leader = detail.leader.and_then(from_leader_hint).map(Box::new);
+        let named = |proto::RecordError { index, message }| RecordError { index, message };
+        let record_errors = detail.record_errors.into_iter().map(named).collect();
+        Self {
+            code,
+            outcome,
+            // Nodes up to release 0.4.0 do not always set the flag for this code.
+            retriable: detail.retriable || code == NODE_AWAY,
+            message,
+            status: None,
+            leader,
+            record_errors,
+            stored_records: detail.stored_records,
+            earlier_batch: detail.earlier_batch,
         }
-    };
-    let mut message = detail.message;
-    cut(&mut message, MESSAGE_BYTES_MAX);
-    let leader = detail.leader.and_then(from_leader_hint).map(Box::new);
-    let named = |proto::RecordError { index, message }| RecordError { index, message };
-    let record_errors = detail.record_errors.into_iter().map(named).collect();
-    Error {
-        code,
-        outcome,
-        // Nodes up to release 0.4.0 do not always set the flag for this code.
-        retriable: detail.retriable || code == NODE_AWAY,
-        message,
-        status: None,
-        leader,
-        record_errors,
-        stored_records: detail.stored_records,
-        earlier_batch: detail.earlier_batch,
     }
 }
 

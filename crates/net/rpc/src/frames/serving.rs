@@ -1,15 +1,14 @@
 //! Picks the connections that speak frames out of those of a gRPC server.
 
 use std::fmt;
-use std::io;
 use std::sync::Arc;
 
+use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
-use futures_util::{Stream, StreamExt as _};
 use tokio::sync::Semaphore;
 
 use super::{Connection, FIRST_BYTE, Protocol, read_preface, write_preface};
-use crate::accept::Connection as Admitted;
+use crate::accept::{self, Admitted};
 use crate::limits::CONNECT_TIMEOUT;
 use crate::nodes::permissions;
 use crate::simulation::Io;
@@ -49,23 +48,20 @@ impl Acceptor {
     }
 
     /// Serves the connections that speak frames, and returns the others.
-    pub(crate) fn filter<IO: Io>(
-        self,
-        admitted: impl Stream<Item = io::Result<Admitted<IO>>> + Send,
-    ) -> impl Stream<Item = io::Result<Admitted<IO>>> + Send {
+    pub(crate) fn filter<IO: Io>(self, admitted: Admitted<IO>) -> Admitted<IO> {
         // Admission has already limited the connections, and the wait for their first byte.
-        admitted
-            .map(move |connection| self.clone().sort(connection))
-            .buffer_unordered(usize::MAX)
-            .filter_map(|other| std::future::ready(other.map(Ok)))
+        let sorted = admitted.map(move |connection| self.clone().sort(connection));
+        sorted.buffer_unordered(usize::MAX).filter_map(std::future::ready).boxed()
     }
 
-    async fn sort<IO: Io>(self, connection: io::Result<Admitted<IO>>) -> Option<Admitted<IO>> {
-        let mut connection = connection.ok()?;
+    async fn sort<IO: Io>(
+        self,
+        mut connection: accept::Connection<IO>,
+    ) -> Option<accept::Connection<IO>> {
         if connection.peek().await.ok()? != FIRST_BYTE {
             return Some(connection);
         }
-        let caller = connection.node();
+        let caller = connection.watcher.node;
         tokio::spawn(self.accept(Connection { io: Box::new(connection), caller }));
         None
     }

@@ -97,7 +97,7 @@ async fn call(channel: &LeaderChannel, method: &str, timeout: &str) -> Result<()
     let request = Request::post(format!("http://test/test.Node/{method}"))
         .header("content-type", "application/grpc")
         .header("grpc-timeout", timeout)
-        .body(Body::new(Whole::new(Bytes::from_static(b"what is asked"))))
+        .body(Body::new(Full::new(Bytes::from_static(b"what is asked"))))
         .unwrap();
     let response = channel.clone().oneshot(request).await.unwrap();
     match Status::from_header_map(response.headers()) {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 
-use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use futures_util::{FutureExt as _, StreamExt as _};
 use h2::server::{Builder, SendResponse};
 use h2::{Reason, RecvStream};
 use http::Request;
@@ -19,7 +19,7 @@ use super::pings::Pings;
 use super::request::RequestBody;
 use super::response::respond;
 use super::windows::Windows;
-use crate::accept::{Arrival, Connection};
+use crate::accept::{Admitted, Arrival, Connection};
 use crate::limits::{
     ENDED_STREAM_REMEMBERED, FIRST_WINDOW_BYTES, FRAME_BYTES_MAX, HEADER_LIST_READ_BYTES_MAX,
     KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, PENDING_RESETS_MAX, PROVOKED_RESETS_MAX,
@@ -46,7 +46,7 @@ struct Serving<IO, S> {
 /// Serves each connection by a task of its own. After `stopped` it accepts no more, sends GOAWAY on the open ones, and waits for their ends.
 /// See [`Socket::new`] for `gathers`.
 pub(super) async fn serve<IO: Io>(
-    incoming: impl Stream<Item = io::Result<Connection<IO>>>,
+    incoming: Admitted<IO>,
     stack: impl CallService,
     unread: Budget,
     gathers: bool,
@@ -55,13 +55,11 @@ pub(super) async fn serve<IO: Io>(
     // Each connection holds a receiver.
     let (going_away, _) = watch::channel(());
     let accepting = incoming.take_until(stopped).for_each(|connection| {
-        if let Ok(connection) = connection {
-            let (stack, unread) = (stack.clone(), unread.clone());
-            let serving = serve_one(connection, stack, unread, gathers, going_away.subscribe());
-            tokio::spawn(serving.map(|ended| {
-                ended.unwrap_or_else(|error| tracing::debug!(%error, "gRPC connection failed"));
-            }));
-        }
+        let (stack, unread) = (stack.clone(), unread.clone());
+        let serving = serve_one(connection, stack, unread, gathers, going_away.subscribe());
+        tokio::spawn(serving.map(|ended| {
+            ended.unwrap_or_else(|error| tracing::debug!(%error, "gRPC connection failed"));
+        }));
         std::future::ready(())
     });
     // The port is closed when `incoming` is dropped here.
@@ -77,7 +75,7 @@ async fn serve_one(
     gathers: bool,
     mut going_away: watch::Receiver<()>,
 ) -> io::Result<()> {
-    let (arrival, link) = (connection.arrival(), Arc::<Link>::default());
+    let (arrival, link) = (connection.watcher.arrival(), Arc::<Link>::default());
     let handshake = builder().handshake(Socket::new(connection, Arc::clone(&link), gathers));
     let connection = timeout(KEEP_ALIVE_INTERVAL + KEEP_ALIVE_TIMEOUT, handshake).await?;
     let mut connection = connection.map_err(io::Error::other)?;

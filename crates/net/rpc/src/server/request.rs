@@ -1,7 +1,6 @@
 //! The body of a request. A byte's place in the client's window is given back when the service takes that byte, so a fast sender waits.
 
 use std::collections::VecDeque;
-use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,7 +9,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use h2::RecvStream;
-use http_body::{Body as _, Frame};
+use http_body::Frame;
+use http_body_util::BodyExt as _;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 use tonic::{Code, Status};
@@ -46,9 +46,7 @@ impl RequestBody {
 
     /// Discards the rest of the request. If it were dropped before its end, the HTTP/2 library would reset the stream.
     pub(super) async fn linger(mut self) {
-        let rest = async {
-            while let Some(Ok(_)) = poll_fn(|it| Pin::new(&mut self).poll_frame(it)).await {}
-        };
+        let rest = async { while let Some(Ok(_)) = self.frame().await {} };
         let _ = timeout(LINGER_TIME, rest).await;
     }
 }

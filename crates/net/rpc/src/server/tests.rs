@@ -3,7 +3,7 @@
 use thalweg_proto::producer::v1::ProduceRequest;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
 use thalweg_types::{ErrorCode, Outcome};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::*;
 use crate::limits::PENDING_RESETS_MAX;

@@ -1,10 +1,11 @@
 //! Messages in slices: cut anywhere, not copied, and broken; and calls for them.
 
+use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
 use http::HeaderMap;
-use http_body::Frame;
+use http_body::{Body as _, Frame};
 use thalweg_proto::internal::broker::v1 as proto;
 use tonic::server::NamedService;
 

@@ -8,15 +8,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
-use http::{Request, Response};
+use http::Request;
 use thalweg_types::ErrorCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::body::Body;
-use tower::{Layer, Service};
 
-use super::{Answer, CallService, HEALTH_PATH, body, refusal};
+use super::{Answer, CallService, HEALTH_PATH, at_once, body, refusal};
 use crate::error::Error;
 use crate::routes::service_name;
 
@@ -32,7 +30,7 @@ pub struct StreamLimit {
 
 /// Shared by all connections of a server.
 #[derive(Debug, Clone)]
-pub struct AdmissionLayer {
+pub(super) struct Admission {
     places: Arc<Semaphore>,
     /// Of services that have their own, by name.
     apart: Arc<BTreeMap<&'static str, Arc<Semaphore>>>,
@@ -40,28 +38,19 @@ pub struct AdmissionLayer {
     streams: Option<(StreamLimit, Arc<Semaphore>)>,
 }
 
-/// Admits calls to the service below.
-#[derive(Debug, Clone)]
-pub struct Admission<S> {
-    inner: S,
-    layer: AdmissionLayer,
-}
-
-impl AdmissionLayer {
+impl Admission {
     /// `calls_max` is at least 1 and at most [`Semaphore::MAX_PERMITS`]; values outside are brought inside. Each service named in `apart`
     /// has as many places again.
-    pub fn new(calls_max: usize, apart: impl Iterator<Item = &'static str>) -> Self {
+    pub(super) fn new(
+        calls_max: usize,
+        apart: impl Iterator<Item = &'static str>,
+        streams: Option<StreamLimit>,
+    ) -> Self {
         let calls_max = calls_max.clamp(1, Semaphore::MAX_PERMITS);
-        let places = || Arc::new(Semaphore::new(calls_max));
-        let apart = apart.map(|name| (name, places())).collect();
-        Self { places: places(), apart: Arc::new(apart), calls_max, streams: None }
-    }
-
-    /// Counts streams apart from calls.
-    #[must_use]
-    pub fn with_streams(self, limit: Option<StreamLimit>) -> Self {
         let places = |count: usize| Arc::new(Semaphore::new(count.min(Semaphore::MAX_PERMITS)));
-        Self { streams: limit.map(|limit| (limit, places(limit.count_max))), ..self }
+        let apart = Arc::new(apart.map(|name| (name, places(calls_max))).collect());
+        let streams = streams.map(|limit| (limit, places(limit.count_max)));
+        Self { places: places(calls_max), apart, calls_max, streams }
     }
 
     /// A place for one call of the method with this path.
@@ -81,35 +70,17 @@ impl AdmissionLayer {
             Error::new(ErrorCode::ThrottlingQuotaExceeded, message).not_applied()
         })
     }
-}
 
-impl<S> Layer<S> for AdmissionLayer {
-    type Service = Admission<S>;
-
-    fn layer(&self, inner: S) -> Admission<S> {
-        Admission { inner, layer: self.clone() }
-    }
-}
-
-impl<S: CallService> Service<Request<Body>> for Admission<S> {
-    type Response = Response<Body>;
-    type Error = !;
-    type Future = Answer;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Answer {
+    pub(super) fn call(&self, inner: &mut impl CallService, request: Request<Body>) -> Answer {
         if request.uri().path().starts_with(HEALTH_PATH) {
-            return Box::pin(self.inner.call(request));
+            return Box::pin(inner.call(request));
         }
-        match self.layer.admit(request.uri().path()) {
+        match self.admit(request.uri().path()) {
             Ok(place) => {
-                let answer = self.inner.call(request);
+                let answer = inner.call(request);
                 Box::pin(async move { Ok(body::guard(answer.await?, place)) })
             }
-            Err(error) => Box::pin(std::future::ready(Ok(refusal(error)))),
+            Err(error) => at_once(refusal(error)),
         }
     }
 }
@@ -119,6 +90,7 @@ impl body::Guard for OwnedSemaphorePermit {}
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;
+    use http::Response;
     use tonic::{Code, Status};
 
     use super::*;
@@ -126,11 +98,10 @@ mod tests {
     #[test]
     fn a_service_with_its_own_places_is_reached_while_the_others_are_taken() {
         let forever = |_| std::future::pending::<Result<Response<Body>, !>>();
-        let service =
-            AdmissionLayer::new(1, ["test.Apart"].into_iter()).layer(tower::service_fn(forever));
+        let admission = Admission::new(1, ["test.Apart"].into_iter(), None);
         let call = |path: &str| {
             let request = Request::post(path).body(Body::empty()).unwrap();
-            service.clone().call(request)
+            admission.call(&mut tower::service_fn(forever), request)
         };
         let refused = |answer: Answer| {
             let answer = answer.now_or_never()?.unwrap();

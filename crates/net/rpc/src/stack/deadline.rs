@@ -5,77 +5,40 @@
 //! ([`crate::deadline_of`]) and end by it themselves. A deadline that has passed on arrival refuses the call before anything is
 //! tried, so that its outcome is certain.
 
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use http::{HeaderMap, Request, Response};
+use http::{HeaderMap, Request};
 use tokio::time::{Instant, timeout};
 use tonic::body::Body;
-use tower::{Layer, Service};
 
-use super::{Answer, CallService, refusal};
+use super::{Answer, CallService, at_once, refusal};
 use crate::deadline::Deadline;
 use crate::error::Error;
 
 /// The header's value: at most this many digits, and a unit.
 const TIMEOUT_DIGITS_MAX: usize = 8;
 
-#[derive(Debug, Clone, Copy)]
-pub struct DeadlineLayer {
+/// `call_time_max`: longest time until an answer must have begun.
+pub(super) fn call(
     call_time_max: Duration,
-}
-
-/// Bounds the time of the service below.
-#[derive(Debug, Clone)]
-pub struct DeadlineBound<S> {
-    inner: S,
-    call_time_max: Duration,
-}
-
-impl DeadlineLayer {
-    /// `call_time_max`: longest time until an answer must have begun.
-    pub fn new(call_time_max: Duration) -> Self {
-        Self { call_time_max }
-    }
-}
-
-impl<S> Layer<S> for DeadlineLayer {
-    type Service = DeadlineBound<S>;
-
-    fn layer(&self, inner: S) -> DeadlineBound<S> {
-        DeadlineBound { inner, call_time_max: self.call_time_max }
-    }
-}
-
-impl<S: CallService> Service<Request<Body>> for DeadlineBound<S> {
-    type Response = Response<Body>;
-    type Error = !;
-    type Future = Answer;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, mut request: Request<Body>) -> Answer {
-        let (deadline, limit) = match grpc_timeout(request.headers()) {
-            Err(error) => return Box::pin(std::future::ready(Ok(refusal(error)))),
-            Ok(Some(Duration::ZERO)) => {
-                let error = Error::expired_before_start();
-                return Box::pin(std::future::ready(Ok(refusal(error))));
-            }
-            // At most 99,999,999 hours, which an `Instant` can hold.
-            Ok(Some(left)) => (Deadline::at(Instant::now() + left), left.min(self.call_time_max)),
-            Ok(None) => (Deadline::NEVER, self.call_time_max),
-        };
-        request.extensions_mut().insert(deadline);
-        let answer = self.inner.call(request);
-        Box::pin(async move {
-            match timeout(limit, answer).await {
-                Ok(answer) => answer,
-                Err(_) => Ok(refusal(Error::timed_out(limit))),
-            }
-        })
-    }
+    inner: &mut impl CallService,
+    mut request: Request<Body>,
+) -> Answer {
+    let (deadline, limit) = match grpc_timeout(request.headers()) {
+        Err(error) => return at_once(refusal(error)),
+        Ok(Some(Duration::ZERO)) => return at_once(refusal(Error::expired_before_start())),
+        // At most 99,999,999 hours, which an `Instant` can hold.
+        Ok(Some(left)) => (Deadline::at(Instant::now() + left), left.min(call_time_max)),
+        Ok(None) => (Deadline::NEVER, call_time_max),
+    };
+    request.extensions_mut().insert(deadline);
+    let answer = inner.call(request);
+    Box::pin(async move {
+        match timeout(limit, answer).await {
+            Ok(answer) => answer,
+            Err(_) => Ok(refusal(Error::timed_out(limit))),
+        }
+    })
 }
 
 /// The caller's patience, by the gRPC protocol's notation: digits and one of H M S m u n.

@@ -2,61 +2,32 @@
 //! a service, and its caller should still learn code and outcome the same way as always. A call that panics gets a typed error too.
 
 use std::pin::pin;
-use std::task::{Context, Poll};
 
 use http::{Request, Response};
 use thalweg_panics::{contain, contained, planted};
 use tonic::body::Body;
 use tonic::{Code, Status};
-use tower::{Layer, Service};
 
 use super::{Answer, CallService, refusal};
 use crate::error::Error;
 
-#[derive(Debug, Clone, Copy)]
-pub struct DetailLayer;
-
-/// Adds details to errors of the service below.
-#[derive(Debug, Clone)]
-pub struct Detailed<S> {
-    inner: S,
-}
-
-impl<S> Layer<S> for DetailLayer {
-    type Service = Detailed<S>;
-
-    fn layer(&self, inner: S) -> Detailed<S> {
-        Detailed { inner }
-    }
-}
-
-impl<S: CallService> Service<Request<Body>> for Detailed<S> {
-    type Response = Response<Body>;
-    type Error = !;
-    type Future = Answer;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Answer {
-        let uri = request.uri().clone();
-        let begun = contain(|| {
-            planted(uri.path());
-            self.inner.call(request)
-        });
-        Box::pin(async move {
-            let response = match async { contained(pin!(begun?)).await }.await {
-                Ok(response) => response?,
-                Err(panicked) => return Ok(refusal(panicked.into())),
-            };
-            let Some(error) = library_error(&response, uri.path()) else { return Ok(response) };
-            // The library's other headers stay, such as the encodings that it would have accepted.
-            let (mut head, _) = response.into_parts();
-            head.headers.extend(refusal(error).into_parts().0.headers);
-            Ok(Response::from_parts(head, Body::empty()))
-        })
-    }
+pub(super) fn call(inner: &mut impl CallService, request: Request<Body>) -> Answer {
+    let uri = request.uri().clone();
+    let begun = contain(|| {
+        planted(uri.path());
+        inner.call(request)
+    });
+    Box::pin(async move {
+        let response = match async { contained(pin!(begun?)).await }.await {
+            Ok(response) => response?,
+            Err(panicked) => return Ok(refusal(panicked.into())),
+        };
+        let Some(error) = library_error(&response, uri.path()) else { return Ok(response) };
+        // The library's other headers stay, such as the encodings that it would have accepted.
+        let (mut head, _) = response.into_parts();
+        head.headers.extend(refusal(error).into_parts().0.headers);
+        Ok(Response::from_parts(head, Body::empty()))
+    })
 }
 
 /// The error behind an answer that consists of nothing else and carries no detail, if the library refused the request.

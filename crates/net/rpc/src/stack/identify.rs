@@ -17,24 +17,15 @@ use thalweg_types::{Caller, ErrorCode, Proof};
 use tokio::time::Sleep;
 use tonic::body::Body;
 use tonic::{Code, Status};
-use tower::{Layer, Service, ServiceExt as _};
+use tower::ServiceExt as _;
 
-use super::{Answer, CallService, HEALTH_PATH, refusal};
+use super::{Answer, CallService, HEALTH_PATH, at_once, refusal};
 use crate::context::ClientId;
 use crate::error::Error;
 use crate::limits::HEADER_LIST_BYTES_MAX;
 
 /// What HTTP/2 counts for a header besides its name and value (RFC 9113, 6.5.2).
 const HEADER_OVERHEAD_BYTES: usize = 32;
-
-#[derive(Debug, Clone, Copy)]
-pub struct IdentifyLayer;
-
-/// Passes the calls of known clients to the service below.
-#[derive(Debug, Clone)]
-pub struct Identified<S> {
-    inner: S,
-}
 
 /// An answer that is broken off when the caller's identity ends.
 struct Expiring {
@@ -45,49 +36,34 @@ struct Expiring {
     authenticator: Authenticator,
 }
 
-impl<S> Layer<S> for IdentifyLayer {
-    type Service = Identified<S>;
-
-    fn layer(&self, inner: S) -> Identified<S> {
-        Identified { inner }
+pub(super) fn call<S: CallService>(
+    inner: &mut S,
+    mut request: Request<Body>,
+) -> Either<S::Future, Answer> {
+    // Refuse without the failure delay, so that an unauthenticated client cannot make the server hold large headers.
+    if let Some(response) = oversized(&request).map(refusal).or_else(|| not_grpc(&request)) {
+        return Either::Right(at_once(response));
     }
-}
-
-impl<S: CallService> Service<Request<Body>> for Identified<S> {
-    type Response = Response<Body>;
-    type Error = !;
-    type Future = Either<S::Future, Answer>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), !>> {
-        self.inner.poll_ready(context)
-    }
-
-    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        // Refuse without the failure delay, so that an unauthenticated client cannot make the server hold large headers.
-        if let Some(response) = oversized(&request).map(refusal).or_else(|| not_grpc(&request)) {
-            return Either::Right(Box::pin(async { Ok(response) }));
-        }
-        let header = request.headers_mut().remove(AUTHORIZATION);
-        let session = request.extensions_mut().remove::<Arc<HttpSession>>();
-        let session = session.filter(|_| !request.uri().path().starts_with(HEALTH_PATH));
-        let Some((session, connected)) = session.zip(request.extensions().get().cloned()) else {
-            return Either::Left(self.inner.call(request));
+    let header = request.headers_mut().remove(AUTHORIZATION);
+    let session = request.extensions_mut().remove::<Arc<HttpSession>>();
+    let session = session.filter(|_| !request.uri().path().starts_with(HEALTH_PATH));
+    let Some((session, connected)) = session.zip(request.extensions().get().cloned()) else {
+        return Either::Left(inner.call(request));
+    };
+    let inner = inner.clone();
+    Either::Right(Box::pin(async move {
+        let header = header.as_ref().map(HeaderValue::as_bytes);
+        let caller = match session.caller(&connected, header).await {
+            Ok(caller) => caller,
+            Err(failure) => return Ok(refusal(refused(&failure))),
         };
-        let inner = self.inner.clone();
-        Either::Right(Box::pin(async move {
-            let header = header.as_ref().map(HeaderValue::as_bytes);
-            let caller = match session.caller(&connected, header).await {
-                Ok(caller) => caller,
-                Err(failure) => return Ok(refusal(refused(&failure))),
-            };
-            tracing::Span::current().record("principal", &*caller.identity.principal);
-            if let Some(listed) = request.extensions_mut().remove::<Arc<RosterEntry>>() {
-                listed.name(&caller, ClientId::of(request.headers()).as_str());
-            }
-            request.extensions_mut().insert(Arc::clone(&caller));
-            Ok(expiring(inner.oneshot(request).await?, caller, session.authenticator()))
-        }))
-    }
+        tracing::Span::current().record("principal", &*caller.identity.principal);
+        if let Some(listed) = request.extensions_mut().remove::<Arc<RosterEntry>>() {
+            listed.name(&caller, ClientId::of(request.headers()).as_str());
+        }
+        request.extensions_mut().insert(Arc::clone(&caller));
+        Ok(expiring(inner.oneshot(request).await?, caller, session.authenticator()))
+    }))
 }
 
 /// The refusal of a call whose headers are too large. The usual cause is a token with many groups.
@@ -180,9 +156,8 @@ impl http_body::Body for Expiring {
         self.authenticator.count_expired_session();
         // The service may have applied what it had already received.
         let error = Error::new(ErrorCode::SaslAuthenticationFailed, "the token has expired");
-        let error = Error { outcome: thalweg_types::Outcome::Unknown, ..error };
         let mut trailers = http::HeaderMap::new();
-        let added = Status::from(error).add_header(&mut trailers);
+        let added = Status::from(error.outcome_unknown()).add_header(&mut trailers);
         Poll::Ready(Some(added.map(|()| Frame::trailers(trailers))))
     }
 

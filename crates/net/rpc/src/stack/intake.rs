@@ -17,14 +17,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use http::{Request, Response};
+use http::Request;
 use http_body::{Frame, SizeHint};
 use parking_lot::Mutex;
 use thalweg_proto::stubs::RequestMemory;
 use thalweg_types::ErrorCode;
 use tonic::Status;
 use tonic::body::Body;
-use tower::{Layer, Service};
 
 use super::admission::StreamLimit;
 use super::inflate::Encoding;
@@ -42,17 +41,10 @@ const PREFIX_BYTES: usize = 5;
 
 /// Shared by all connections of a server.
 #[derive(Debug, Clone)]
-pub struct IntakeLayer {
+pub(super) struct Intake {
     memory: Arc<Memory>,
     /// The methods that may read their messages as [`Requests`].
     stream_paths: &'static [&'static str],
-}
-
-/// Counts the messages that come to the service below.
-#[derive(Debug, Clone)]
-pub struct Intake<S> {
-    inner: S,
-    layer: IntakeLayer,
 }
 
 #[derive(Debug)]
@@ -106,17 +98,35 @@ struct Messages {
     inflated_bytes: usize,
 }
 
-impl IntakeLayer {
-    pub fn new(bytes_max: usize) -> Self {
+impl Intake {
+    pub(super) fn new(bytes_max: usize, limit: Option<StreamLimit>) -> Self {
         let [calls, streams, inflated] =
             [1, STREAM_PARTS, INFLATED_PARTS].map(|parts| Budget::new(bytes_max / parts));
         let memory = Memory { message_bytes_max: bytes_max / 2, calls, streams, inflated };
-        Self { memory: Arc::new(memory), stream_paths: &[] }
+        Self { memory: Arc::new(memory), stream_paths: limit.map_or(&[], |limit| limit.paths) }
     }
 
-    #[must_use]
-    pub fn with_streams(self, streams: Option<StreamLimit>) -> Self {
-        Self { stream_paths: streams.map_or(&[], |streams| streams.paths), ..self }
+    pub(super) fn call(&self, inner: &mut impl CallService, mut request: Request<Body>) -> Answer {
+        let held = Held::default();
+        let encoding = Encoding::of(request.headers());
+        let (memory, charged) = (Arc::clone(&self.memory), Arc::clone(&held));
+        request.extensions_mut().insert(RequestMemory(Arc::new(move |bytes| {
+            Ok(memory.hold(&mut charged.lock().decoded, bytes)?)
+        })));
+        if self.stream_paths.contains(&request.uri().path()) {
+            request.extensions_mut().insert((Arc::clone(&self.memory), Arc::clone(&held)));
+        }
+        let request = request.map(|inner| {
+            Body::new(Counted {
+                inner,
+                memory: Arc::clone(&self.memory),
+                held: Arc::clone(&held),
+                messages: Messages::new(encoding),
+                is_refused: false,
+            })
+        });
+        let answer = inner.call(request);
+        Box::pin(async move { Ok(body::guard(answer.await?, held)) })
     }
 }
 
@@ -202,47 +212,6 @@ impl Messages {
     fn is_compressed(&self) -> bool {
         let [flag, ..] = self.prefix;
         flag != 0 && self.encoding.is_some()
-    }
-}
-
-impl<S> Layer<S> for IntakeLayer {
-    type Service = Intake<S>;
-
-    fn layer(&self, inner: S) -> Intake<S> {
-        Intake { inner, layer: self.clone() }
-    }
-}
-
-impl<S: CallService> Service<Request<Body>> for Intake<S> {
-    type Response = Response<Body>;
-    type Error = !;
-    type Future = Answer;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), !>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, mut request: Request<Body>) -> Answer {
-        let held = Held::default();
-        let encoding = Encoding::of(request.headers());
-        let (memory, charged) = (Arc::clone(&self.layer.memory), Arc::clone(&held));
-        request.extensions_mut().insert(RequestMemory(Arc::new(move |bytes| {
-            Ok(memory.hold(&mut charged.lock().decoded, bytes)?)
-        })));
-        if self.layer.stream_paths.contains(&request.uri().path()) {
-            request.extensions_mut().insert((Arc::clone(&self.layer.memory), Arc::clone(&held)));
-        }
-        let request = request.map(|inner| {
-            Body::new(Counted {
-                inner,
-                memory: Arc::clone(&self.layer.memory),
-                held: Arc::clone(&held),
-                messages: Messages::new(encoding),
-                is_refused: false,
-            })
-        });
-        let answer = self.inner.call(request);
-        Box::pin(async move { Ok(body::guard(answer.await?, held)) })
     }
 }
 
@@ -358,7 +327,7 @@ mod tests {
 
     #[test]
     fn a_message_may_have_half_of_what_is_left_and_small_ones_are_free() {
-        let memory = IntakeLayer::new(400 * KIB).memory;
+        let memory = Intake::new(400 * KIB, None).memory;
         let refusal = |held: &mut _, bytes| memory.hold(held, bytes).err().map(|error| error.code);
         let (mut first, mut second, mut small) = (None, None, None);
         assert_eq!(refusal(&mut first, 201 * KIB), Some(ErrorCode::MessageTooLarge));

@@ -1,15 +1,13 @@
 //! Observes every call: wraps it in a tracing span, and reports its start and end for metrics.
 
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use http::{HeaderMap, Request, Response, Uri};
+use http::{HeaderMap, Request, Uri};
 use thalweg_types::Caller;
 use tokio::time::Instant;
 use tonic::Code;
 use tonic::body::Body;
-use tower::{Layer, Service};
 use tracing::{Instrument as _, Span};
 
 use super::{Answer, CallService, body};
@@ -40,54 +38,23 @@ impl CallObserver for NoObserver {
     fn finished(&self, _: &str, _: Code, _: Duration) {}
 }
 
-#[derive(Clone)]
-pub struct ObserveLayer {
-    observer: Arc<dyn CallObserver>,
-}
-
-/// Watches the calls of the service below.
-#[derive(Clone)]
-pub struct Observed<S> {
-    inner: S,
-    observer: Arc<dyn CallObserver>,
-}
-
-impl ObserveLayer {
-    pub fn new(observer: Arc<dyn CallObserver>) -> Self {
-        Self { observer }
-    }
-}
-
-impl<S> Layer<S> for ObserveLayer {
-    type Service = Observed<S>;
-
-    fn layer(&self, inner: S) -> Observed<S> {
-        Observed { inner, observer: Arc::clone(&self.observer) }
-    }
-}
-
-impl<S: CallService> Service<Request<Body>> for Observed<S> {
-    type Response = Response<Body>;
-    type Error = !;
-    type Future = Answer;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Answer {
-        let mut call = Call::begin(&request, Arc::clone(&self.observer));
-        let span = call.span.clone();
-        let answer = span.in_scope(|| self.inner.call(request));
-        Box::pin(
-            async move {
-                let response = answer.await?;
-                call.head(response.headers());
-                Ok(body::guard(response, call))
-            }
-            .instrument(span),
-        )
-    }
+pub(super) fn call(
+    observer: &Arc<dyn CallObserver>,
+    inner: &mut impl CallService,
+    request: Request<Body>,
+) -> Answer {
+    let mut call = Call::begin(&request, Arc::clone(observer));
+    let span = call.span.clone();
+    let answer = span.in_scope(|| inner.call(request));
+    Box::pin(
+        async move {
+            let response = answer.await?;
+            // Answers without a body have their status in the head.
+            call.code = grpc_status(response.headers());
+            Ok(body::guard(response, call))
+        }
+        .instrument(span),
+    )
 }
 
 /// One call on its way; reports when it is dropped.
@@ -113,11 +80,6 @@ impl Call {
             principal = caller.map(|caller| &*caller.identity.principal),
         );
         Self { observer, uri: request.uri().clone(), started: Instant::now(), span, code: None }
-    }
-
-    /// Answers without a body have their status in the head.
-    fn head(&mut self, headers: &HeaderMap) {
-        self.code = grpc_status(headers);
     }
 }
 

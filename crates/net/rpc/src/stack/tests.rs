@@ -2,6 +2,7 @@
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_proto::producer::v1 as producer;
@@ -228,11 +229,11 @@ async fn a_malformed_deadline_is_an_invalid_request() {
 async fn init_producer_within(grpc_timeout: &str) -> (Error, Arc<Probe>) {
     let probe = Arc::new(Probe::default());
     let routes = Routes::new().with(ProducerServer::from_arc(Arc::clone(&probe)));
-    let options = StackOptions {
+    let options = ServerOptions {
         calls_max: 8,
-        streams: None,
         call_time_max: Duration::from_secs(60),
         request_bytes_max: 1 << 20,
+        ..ServerOptions::default()
     };
     let request = Request::post("http://test/thalweg.producer.v1.Producer/InitProducer")
         .header("content-type", "application/grpc")

@@ -3,14 +3,12 @@
 //! A large message waits in line for its whole size before more of it is read, so messages that are half there cannot block each other.
 //! It keeps that memory until its last slice is dropped. tonic's reader is no use here, because an idle stream would keep its buffer.
 
-use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use http_body::Body as _;
+use http_body_util::BodyExt as _;
 use thalweg_proto::stubs::{Decode, RequestMemory};
 use thalweg_types::{Caller, ErrorCode};
 use tokio::time::timeout;
@@ -83,7 +81,7 @@ impl Requests {
     /// Waits until there are bytes. Returns false at the end of the stream.
     async fn fill(&mut self) -> Result<bool, Error> {
         while self.frame.is_empty() {
-            match poll_fn(|context| Pin::new(&mut self.body).poll_frame(context)).await {
+            match self.body.frame().await {
                 Some(Ok(frame)) => self.frame = frame.into_data().unwrap_or_default(),
                 Some(Err(status)) if status.code() != Code::Cancelled => {
                     return Err(broken(status));
