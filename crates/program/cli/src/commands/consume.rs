@@ -7,6 +7,7 @@ mod decoder;
 mod format;
 mod member;
 mod newest_first;
+mod pages;
 mod plan;
 mod printer;
 mod queue;
@@ -15,8 +16,10 @@ pub(crate) mod render;
 pub(crate) mod search;
 mod subscription;
 
+use std::fmt::Display;
+
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use thalweg_client::{ConsumerBuilder, Gap, TopicPartition};
+use thalweg_client::{ConsumerBuilder, Gap};
 
 use crate::arguments::values::{Bootstrap, StartAt};
 use crate::client::link::{Link, Purpose};
@@ -66,7 +69,7 @@ async fn read(link: &Link, bootstrap: &Bootstrap, arguments: &Consume) -> Result
     let source = Source { client: &link.client, arguments };
     let (mut ranges, mut late) = plan::make(source, link).await?;
     if arguments.newest_first {
-        return newest_first::run(&Server::at(bootstrap)?, arguments, ranges, late).await;
+        return newest_first::run(&Server::at(bootstrap)?, link, arguments, ranges, late).await;
     }
     if search::filter(&arguments.filter).is_some() {
         return search::run(&Server::at(bootstrap)?, link, arguments, ranges, late).await;
@@ -89,7 +92,11 @@ async fn read(link: &Link, bootstrap: &Bootstrap, arguments: &Consume) -> Result
                 reading.add(source, ranges?).await?;
             }
             records = reading.next(), if !reading.is_done() => {
-                printer.print_all(&records?.unwrap_or_default())?;
+                let records = records?.unwrap_or_default();
+                if let Some(bridge) = &link.bridge {
+                    bridge.check_records(&records, reading.is_done())?;
+                }
+                printer.print_all(&records)?;
             }
             else => break,
         }
@@ -107,7 +114,7 @@ fn check_group_start(from: StartAt) -> Result<(), Failure> {
     Err(Failure::Usage(message.to_owned()))
 }
 
-fn tell_gap(partition: &TopicPartition, gap: Gap) {
+fn tell_gap(partition: &impl Display, gap: Gap) {
     eprintln!("thalweg: {partition}: {gap}");
 }
 

@@ -1,10 +1,15 @@
-//! What the commands do and say when records are deleted under a reader, or its topic is created again.
+//! What the commands do and say when records are deleted or replaced under a reader, or its topic is created again.
 
 use std::fs::File;
+use std::io::{Read as _, read_to_string};
 use std::path::Path;
+use std::process::Stdio;
 
 use rustix::process::Signal;
-use thalweg_testkit::{Server, Watched, finish, wait_until};
+use thalweg_testkit::network::Party;
+use thalweg_testkit::{
+    Cluster, Operator as _, Server, Shape, Watched, finish, wait_repeatable, wait_until,
+};
 
 use crate::shell::{Shell, assert_says};
 
@@ -13,6 +18,10 @@ const SETTINGS: [(&str, &str); 3] = [
     ("coordinator.groups.initial_rebalance_delay_ms", "0"),
     ("coordinator.groups.consumer_heartbeat_interval_ms", "500"),
 ];
+
+/// So many large records need more than one page of a search.
+const LARGE_COUNT: usize = 21;
+const SEARCHES: [&str; 2] = ["--where offset>=0", "--newest-first"];
 
 /// Writes one batch, whose values are `numbers`.
 fn write(shell: &Shell, topic: &str, numbers: std::ops::Range<i64>) {
@@ -40,6 +49,103 @@ fn stopped_reader(shell: &Shell, flags: &str, log: &Path) -> Watched {
     wait_until("the old records are read", || reader.log().contains("4\n"));
     reader.signal(Signal::STOP);
     reader
+}
+
+fn write_large(shell: &Shell) {
+    let lines = format!("{}\n", "x".repeat(900_000)).repeat(LARGE_COUNT);
+    finish(&mut shell.command("produce t"), lines.as_bytes()).expect_success();
+}
+
+/// A reader that waits in its first large record, because nobody takes its output.
+fn blocked_reader(shell: &Shell, flags: &str) -> Watched {
+    let mut command = shell.command(&format!("consume t {flags}"));
+    let mut reader = Watched::start(command.stdout(Stdio::piped()));
+    reader.child.stdout.as_mut().expect("a pipe").read_exact(&mut [0]).expect("a record");
+    reader
+}
+
+/// Takes the output of a blocked reader, which must be large records only. Returns their number, and what the reader says.
+fn unblock(mut reader: Watched, code: i32) -> (usize, String) {
+    let output = reader.child.stdout.take().expect("a pipe");
+    let output = std::thread::spawn(|| read_to_string(output).expect("text"));
+    assert_eq!(reader.wait_end().code(), Some(code), "{}", reader.log());
+    let output = output.join().expect("no panic");
+    assert!(output.lines().all(|line| line.starts_with('x')), "{}", reader.log());
+    (output.lines().count(), reader.log())
+}
+
+#[test]
+fn a_search_reports_what_changes_between_its_pages() {
+    let Some((_server, shell)) = Shell::standalone(&SETTINGS) else { return };
+    shell.ok("topic create t --partitions 1");
+    write_large(&shell);
+    let [trimmed, recreated] = [(); 2].map(|()| SEARCHES.map(|it| blocked_reader(&shell, it)));
+    shell.ok("topic delete-records t --all");
+    for reader in trimmed {
+        let (printed, told) = unblock(reader, 0);
+        assert_says(&told, &format!("t-0: {} records were deleted", LARGE_COUNT - printed));
+    }
+    create_again(&shell, "t");
+    write(&shell, "t", 110..130);
+    for reader in recreated {
+        assert_says(&unblock(reader, 1).1, "t: the topic was deleted and created again");
+    }
+}
+
+#[test]
+fn fetching_ahead_looks_up_no_topic_but_printing_does() {
+    let Some((server, shell)) = Shell::standalone(&SETTINGS) else { return };
+    shell.ok("topic create t --partitions 1");
+    write_large(&shell);
+    let calls = |method: &str| -> f64 {
+        let page = thalweg_testkit::cluster::get(server.http(), "/metrics").unwrap();
+        let own = page.lines().filter(|line| {
+            line.starts_with("thalweg_gateway_calls_total") && line.contains(&format!("{method}\""))
+        });
+        own.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
+    };
+    let before = calls("DescribeTopics");
+    let reader = blocked_reader(&shell, "--follow");
+    wait_until("all is fetched", || calls("Fetch") >= 8.0);
+    // One when the command begins, and one before its first record.
+    assert_eq!(calls("DescribeTopics") - before, 2.0);
+
+    reader.signal(Signal::STOP);
+    create_again(&shell, "t");
+    write(&shell, "t", 110..130);
+    let fetches = calls("Fetch");
+    reader.signal(Signal::CONT);
+    wait_until("the new topic is fetched", || calls("Fetch") >= fetches + 2.0);
+    assert_says(&unblock(reader, 1).1, "t: the topic was deleted and created again");
+}
+
+#[test]
+fn replaced_records_end_the_command() {
+    let shape = Shape::new(1, 2, 1).short_sessions();
+    let Some(mut cluster) = Cluster::start("replaced records", &shape) else { return };
+    let shell = Shell(cluster.grpc(1));
+    shell.ok("topic create t -p 1 -r 2 -c min.insync.replicas=1");
+    let leader = cluster.broker_with_id(cluster.partition("t", 0)["leader"].as_i64().unwrap());
+    let (leader, follower) = (Party::Broker(leader), Party::Broker(3 - leader));
+    cluster.terminate(follower);
+    write_large(&shell);
+    let direct = format!("--follow --kafka {}", cluster.gateway_bootstrap());
+    let ways = ["--follow", &direct, SEARCHES[0], SEARCHES[1]];
+    let readers = ways.map(|flags| blocked_reader(&shell, flags));
+    // Otherwise they would find the new log while it is still too short.
+    readers.iter().for_each(|reader| reader.signal(Signal::STOP));
+    cluster.kill(leader);
+    cluster.restart(follower);
+    wait_repeatable("the partition has no leader", || cluster.partition("t", 0)["leader"] == -1);
+    wait_repeatable("the follower leads", || {
+        finish(&mut shell.command("cluster elect --unclean --all --accept-data-loss"), b"");
+        cluster.partition("t", 0)["leader"] != -1
+    });
+    write(&shell, "t", 100..130);
+    for reader in readers {
+        reader.signal(Signal::CONT);
+        assert_says(&unblock(reader, 1).1, "t-0: an unclean election or a restore has replaced");
+    }
 }
 
 #[test]

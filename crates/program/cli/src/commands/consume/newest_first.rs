@@ -10,10 +10,12 @@ use futures_util::TryStreamExt as _;
 use thalweg_proto::consumer::v1 as proto;
 
 use super::arguments::Consume;
+use super::pages::Pages;
 use super::plan::Late;
 use super::printer::Printer;
 use super::reading::Ranges;
 use super::search::{self, Undecided, next_page};
+use crate::client::link::Link;
 use crate::client::{Failure, Server};
 
 /// The partitions, by topic and index.
@@ -29,6 +31,7 @@ struct Lane {
 
 pub(super) async fn run(
     server: &Server,
+    link: &Link,
     arguments: &Consume,
     mut plan: Ranges,
     late: Late<'_>,
@@ -44,11 +47,11 @@ pub(super) async fn run(
     let whole = proto::SearchRequest { order, ..search::request(arguments) };
     let mut merge = Merge::of(search::on_the_wire(plan));
     let mut printer = Printer::begin(arguments, Some(server))?;
-    let mut undecided = Undecided::default();
+    let (mut pages, mut undecided) = (Pages::new(server, link), Undecided::default());
     while !printer.has_enough()
         && let Some(request) = merge.next_request(&whole)
     {
-        let page = next_page(server, &request).await?;
+        let page = pages.next(&request).await?;
         undecided.count(&page);
         merge.take(page);
         printer.print_found(&merge.ready())?;

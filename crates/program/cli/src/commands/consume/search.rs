@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 use tonic::metadata::MetadataValue;
 
 use super::arguments::{Consume, Filter, Isolation};
+use super::pages::Pages;
 use super::plan::Late;
 use super::printer::Printer;
 use super::reading::Ranges;
@@ -48,7 +49,7 @@ pub(super) async fn run(
     let mut request =
         proto::SearchRequest { ranges: on_the_wire(plan).collect(), ..request(arguments) };
     let mut printer = Printer::begin(arguments, Some(server))?;
-    let mut undecided = Undecided::default();
+    let (mut pages, mut undecided) = (Pages::new(server, link), Undecided::default());
     while !printer.has_enough() {
         let is_done = request.ranges.is_empty();
         let page = tokio::select! {
@@ -57,12 +58,9 @@ pub(super) async fn run(
                 request.ranges.extend(on_the_wire(ranges?));
                 continue;
             }
-            page = next_page(server, &request), if !is_done => page?,
+            page = pages.next(&request), if !is_done => page?,
             else => break,
         };
-        if let Some(bridge) = &link.bridge {
-            bridge.check_topics(request.ranges.iter().map(|range| range.topic.as_str())).await?;
-        }
         printer.print_found(&page.records)?;
         undecided.count(&page);
         request.ranges = page.remaining;

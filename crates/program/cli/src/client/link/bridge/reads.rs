@@ -133,13 +133,7 @@ impl Bridge {
         let ask = || async { self.server.consumer().fetch(call.clone()).await };
         let response = repeated(ask).await.map_err(|status| self.server.failed(status))?;
         let fetched = response.into_inner().partitions;
-        let is_news = |(asked, it): &(&proto::FetchPartition, &proto::FetchedPartition)| {
-            it.error.is_some() || it.next_offset != asked.offset
-        };
-        let with_news = call.partitions.iter().zip(&fetched).filter(is_news);
-        let topics: Vec<_> = with_news.map(|(asked, _)| asked.topic.as_str()).collect();
-        self.check_topics(topics).await?;
-        self.check_fetched(&fetched).await?;
+        self.check_fetched(&call.partitions, &fetched).await?;
         let mut fetched = fetched.into_iter();
         let topics = request.topics.iter().map(|topic| {
             let own = topic.partitions.iter().zip(fetched.by_ref());
