@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_types::{GroupId, InstanceId, LeaderEpoch, MemberId, Offset, TopicPartition};
+use thalweg_types::{
+    GroupId, InstanceId, LeaderEpoch, MemberId, Offset, TopicId, TopicName, TopicPartition,
+};
 
 use crate::record::Record;
 
@@ -19,6 +21,8 @@ pub struct Progress {
     pub(crate) instance_id: Option<InstanceId>,
     /// The number of the consumer's latest assignment. A partition that was assigned again later is not committed.
     pub(crate) assignment: u64,
+    /// Of the assigned topics, as far as the cluster has ids.
+    pub(crate) topic_ids: BTreeMap<TopicName, TopicId>,
     pub(crate) offsets: BTreeMap<TopicPartition, Commit>,
 }
 

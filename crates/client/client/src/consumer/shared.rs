@@ -351,6 +351,9 @@ impl Shared {
                 Commit { offset, leader_epoch: epoch, metadata: String::new() },
             ))
         };
+        let topic_id = |partition: &TopicPartition| {
+            Some((partition.topic.clone(), state.fetches.topic_id(partition)?))
+        };
         let (member_id, generation) =
             state.identity.clone().unwrap_or_else(|| (MemberId::default(), -1));
         Progress {
@@ -364,6 +367,7 @@ impl Shared {
                 .filter(|_| self.is_member)
                 .map(Into::into),
             assignment: state.fetches.last_assignment(),
+            topic_ids: state.fetches.assigned().filter_map(topic_id).collect(),
             offsets: state.fetches.assigned().filter_map(commit).collect(),
         }
     }

@@ -9,9 +9,10 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use thalweg_types::{GroupId, Offset, TopicPartition};
+use thalweg_types::{GroupId, Offset, TopicId, TopicPartition};
 
 use super::WorkError;
+use crate::cluster::Cluster;
 
 /// A database that stores, for each group and partition, a claim and the next offset.
 pub trait Ledger: Send + Sync + 'static {
@@ -24,6 +25,20 @@ pub trait Ledger: Send + Sync + 'static {
         group: &str,
         partition: &TopicPartition,
     ) -> impl Future<Output = Result<Claim, WorkError>> + Send;
+
+    /// As [`claim`](Self::claim), and stores both ids with the row. If the row had this cluster's id and another topic id, the topic was
+    /// created again, and the offset becomes 0 in the same transaction. In another cluster it stays, because a mirror keeps the offsets.
+    ///
+    /// The default ignores the ids, so a listener that claims the row of a deleted topic skips records of its successor.
+    fn claim_with_ids(
+        &self,
+        group: &str,
+        partition: &TopicPartition,
+        _cluster_id: &str,
+        _topic_id: &str,
+    ) -> impl Future<Output = Result<Claim, WorkError>> + Send {
+        self.claim(group, partition)
+    }
 
     /// Opens a transaction.
     fn begin(&self) -> impl Future<Output = Result<Self::Transaction, WorkError>> + Send;
@@ -60,6 +75,7 @@ pub struct Claim {
 pub(super) struct Lease {
     group: GroupId,
     partition: TopicPartition,
+    topic_id: Option<TopicId>,
     held: Mutex<Claim>,
 }
 
@@ -69,10 +85,13 @@ pub(super) struct Fenced;
 
 /// A type-erased ledger.
 pub(super) trait Books: Send + Sync {
+    /// `before` is the member's last lease of this partition.
     fn lease<'a>(
         &'a self,
+        cluster: &'a Cluster,
         group: &'a GroupId,
         partition: &'a TopicPartition,
+        before: Option<&'a Lease>,
     ) -> BoxFuture<'a, Result<Arc<Lease>, WorkError>>;
 
     /// Whether the row still matches the lease. If not, the record may have been applied after all.
@@ -125,12 +144,31 @@ impl Lease {
 impl<L: Ledger> Books for L {
     fn lease<'a>(
         &'a self,
+        cluster: &'a Cluster,
         group: &'a GroupId,
         partition: &'a TopicPartition,
+        before: Option<&'a Lease>,
     ) -> BoxFuture<'a, Result<Arc<Lease>, WorkError>> {
         Box::pin(async move {
-            let held = Mutex::new(self.claim(group.as_str(), partition).await?);
-            Ok(Arc::new(Lease { group: group.clone(), partition: partition.clone(), held }))
+            // An outdated id would reset the position that another member has reached in the new topic.
+            let metadata = cluster.refresh().await?;
+            let topic = metadata.topic(partition.topic.as_str()).ok_or("its topic is unknown")?;
+            let topic_id = Some(topic.id).filter(|id| !id.is_zero());
+            if let Some(before) = before
+                && before.topic_id.zip(topic_id).is_some_and(|(old, new)| old != new)
+            {
+                // This brings a ledger that stores no ids to offset 0. It fails if the row is no longer this member's.
+                let _ = self.skip(before, Offset(-1)).await;
+            }
+            let held = match metadata.cluster_id.as_deref().zip(topic_id) {
+                Some((cluster_id, id)) => {
+                    self.claim_with_ids(group.as_str(), partition, cluster_id, &id.to_string())
+                        .await?
+                }
+                None => self.claim(group.as_str(), partition).await?,
+            };
+            let (group, partition) = (group.clone(), partition.clone());
+            Ok(Arc::new(Lease { group, partition, topic_id, held: Mutex::new(held) }))
         })
     }
 

@@ -40,6 +40,8 @@ struct Member {
     plan: Arc<Plan>,
     session: Session,
     partitions: BTreeMap<TopicPartition, Partition>,
+    /// They outlive an assignment, because a group may take a deleted topic away before it assigns its successor.
+    last_leases: BTreeMap<TopicPartition, Arc<Lease>>,
     /// The partition that got the last worker.
     turn: Option<TopicPartition>,
     last_window: u64,
@@ -78,6 +80,7 @@ pub(super) async fn run(plan: Arc<Plan>, session: Session) {
         plan,
         session,
         partitions: BTreeMap::new(),
+        last_leases: BTreeMap::new(),
         turn: None,
         last_window: 0,
         tasks: Tasks::default(),
@@ -204,10 +207,12 @@ impl Member {
         (partition.window, partition.lease) = (None, None);
         let Form::InLedger(books) = &self.plan.form else { return };
         let (books, group) = (Arc::clone(books), self.plan.group.clone());
+        let (cluster, before) =
+            (self.session.cluster.clone(), self.last_leases.get(&name).cloned());
         self.tasks.spawn(name.clone(), false, async move {
             loop {
                 tokio::time::sleep(std::mem::replace(&mut pause, CLAIM_PAUSE)).await;
-                match books.lease(&group, &name).await {
+                match books.lease(&cluster, &group, &name, before.as_deref()).await {
                     Ok(lease) => return Report::Claimed(lease),
                     Err(error) => tracing::warn!(partition = %name, %error, "cannot claim the partition in the ledger, trying again"),
                 }
@@ -223,13 +228,13 @@ impl Member {
 
     fn on_gap(&mut self, name: &TopicPartition, gap: Gap) {
         self.plan.board.count(|figures| figures.gaps += 1);
-        // The window's offsets are those of the deleted topic. The next start brings another window.
+        // The window's offsets are those of the deleted topic. The next start brings another window, with a ledger after another claim.
         if gap == Gap::CreatedAgain
             && let Some(partition) = self.partitions.get_mut(name)
-            && partition.window.take().is_some()
         {
-            partition.at_work = None;
+            (partition.at_work, partition.interrupted_at) = (None, Some(Offset::ZERO));
             self.tasks.cancel(|other| other == name);
+            self.begin(name.clone(), Duration::ZERO);
         }
     }
 
@@ -358,6 +363,7 @@ impl Member {
             .fetches
             .seek(name, next.map_or(Position::Committed, Position::Offset));
         self.session.wake_fetching.notify_one();
+        self.last_leases.insert(name.clone(), Arc::clone(&lease));
         partition.lease = Some(lease);
     }
 

@@ -4,23 +4,24 @@ use std::time::Duration;
 
 use thalweg_client_core::producer::Identity;
 use thalweg_kafka_codec::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
+use thalweg_kafka_codec::messages::metadata::MetadataRequestTopic;
 use thalweg_kafka_codec::messages::txn_offset_commit::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use thalweg_kafka_codec::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest,
-    TxnOffsetCommitRequest,
+    MetadataRequest, TxnOffsetCommitRequest,
 };
 use thalweg_types::{
-    CoordinatorKey, ErrorCode, Outcome, ProducerEpoch, ProducerId, TopicPartition,
-    TransactionProtocol, TransactionResult,
+    CoordinatorKey, ErrorCode, Outcome, ProducerEpoch, ProducerId, TopicId, TopicName,
+    TopicPartition, TransactionProtocol, TransactionResult,
 };
 use tokio::time::{Instant, timeout_at};
 
 use super::Shared;
 use super::transaction::Phase;
 use crate::cluster::{Backoff, Call, Connection, wire_millis};
-use crate::{Error, ErrorKind, Operation, Progress};
+use crate::{Error, ErrorKind, Gap, Operation, Progress};
 
 /// A coordinator is usually busy for only the moment that it writes the last transaction's markers.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
@@ -126,7 +127,42 @@ impl Shared {
         let committed = self.ask(key, version_max(protocol), request, |response| {
             worst(response.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code))
         });
-        committed.await.map(drop)
+        committed.await?;
+        self.check_topic_ids(key, progress).await
+    }
+
+    /// TxnOffsetCommit names its topics. If they still have their ids afterwards, no offset has reached a topic that was created again.
+    async fn check_topic_ids(
+        &self,
+        coordinator: Option<CoordinatorKey<'_>>,
+        progress: &Progress,
+    ) -> Result<(), Error> {
+        let named = |name: &TopicName| MetadataRequestTopic {
+            name: Some(name.into()),
+            ..Default::default()
+        };
+        let topics: Vec<_> = progress.topic_ids.keys().map(named).collect();
+        if topics.is_empty() {
+            return Ok(());
+        }
+        let request = MetadataRequest {
+            topics: Some(topics),
+            allow_auto_topic_creation: false,
+            ..Default::default()
+        };
+        for topic in self.ask(coordinator, i16::MAX, request, |it| it.error_code).await?.topics {
+            let (name, id) = (topic.name.as_deref().unwrap_or_default(), TopicId(topic.topic_id));
+            if !id.is_zero()
+                && progress.topic_ids.get(name).is_some_and(|known| *known != id)
+                && let Some(partition) =
+                    progress.offsets.keys().find(|it| it.topic.as_str() == name)
+            {
+                let message = Gap::CreatedAgain.to_string();
+                let error = Error::new(Operation::Transaction, ErrorKind::NotAssigned, message);
+                return Err(error.at(partition.clone()));
+            }
+        }
+        Ok(())
     }
 
     pub(super) async fn end_transaction(

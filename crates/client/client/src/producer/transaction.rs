@@ -90,7 +90,8 @@ impl<'a> Transaction<'a> {
     /// Commits a consumer's offsets with this transaction. The group refuses them if the consumer has lost its place in it.
     ///
     /// # Errors
-    /// If a coordinator refuses or does not answer. The transaction can then only be aborted, as it can if this future is dropped.
+    /// If a coordinator refuses or does not answer, or a topic was created again after `progress` was made. The transaction can then only
+    /// be aborted, as it can if this future is dropped.
     pub async fn add_offsets(&self, progress: &Progress) -> Result<(), Error> {
         if progress.is_empty() {
             return Ok(());

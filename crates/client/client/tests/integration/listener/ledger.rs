@@ -157,3 +157,67 @@ async fn an_earlier_claim_moves_nothing() {
         );
     }
 }
+
+async fn create_again(broker: &TestBroker, count: usize) {
+    broker.client().await.admin().delete_topics(&["t"]).await.all().unwrap();
+    broker.create_topic("t", 1);
+    (0..count).for_each(|_| _ = broker.append("t", 0, None, Some(b"v")));
+}
+
+async fn start_noting(
+    broker: &TestBroker,
+    protocol: &str,
+    ledger: impl Ledger,
+    seen: &Seen,
+) -> Running {
+    let seen = seen.clone();
+    let running = listener(broker).await.set("group.protocol", protocol).unwrap().each_in(
+        ledger,
+        move |_, record| {
+            seen.add(record.offset);
+            Box::pin(fail_if(false))
+        },
+    );
+    running.await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_that_is_created_again_is_applied_whole_and_once() {
+    for protocol in ["consumer", "classic"] {
+        let (broker, seen) = (broker_with(1, 2).await, Seen::default());
+        let ledger = SqliteLedger::new(Connection::open_in_memory().unwrap()).unwrap();
+        let running = start_noting(&broker, protocol, ledger.clone(), &seen).await;
+        until("the first topic is applied", || committed(&broker) == 2).await;
+        running.stop(MINUTE).await.unwrap();
+
+        create_again(&broker, 3).await;
+        let running = start_noting(&broker, protocol, ledger.clone(), &seen).await;
+        until("the second is applied", || committed(&broker) == 3).await;
+        create_again(&broker, 4).await;
+        until("the third is applied", || committed(&broker) == 4).await;
+        running.stop(MINUTE).await.unwrap();
+
+        broker.append("t", 0, None, Some(b"v"));
+        let _running = start_noting(&broker, protocol, ledger.clone(), &seen).await;
+        until("the last record is applied", || committed(&broker) == 5).await;
+        assert_eq!(seen.get(), [0, 1, 0, 1, 2, 0, 1, 2, 3, 4]);
+
+        let mirrored =
+            ledger.claim_with_ids("g", &partition(0), "standby", "its copy").await.unwrap();
+        assert_eq!(mirrored.next, Some(Offset(5)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_listener_restarts_a_ledger_that_stores_no_ids() {
+    for protocol in ["consumer", "classic"] {
+        let (broker, seen) = (broker_with(1, 1).await, Seen::default());
+        let ledger = SqliteLedger::new(Connection::open_in_memory().unwrap()).unwrap();
+        let without_ids = Doubtful(ledger, AtomicU32::new(5), AtomicU32::new(0));
+        let _running = start_noting(&broker, protocol, without_ids, &seen).await;
+        until("the first topic is applied", || committed(&broker) == 1).await;
+        create_again(&broker, 2).await;
+        until("the second is applied", || committed(&broker) == 2).await;
+        assert_eq!(seen.get(), [0, 0, 1]);
+    }
+}

@@ -232,3 +232,24 @@ async fn a_consumers_offsets_count_only_with_the_commit() {
         assert_eq!(values(&broker), ["a"]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_topics_offsets_do_not_reach_its_successor() {
+    for version in [1, 2] {
+        let (broker, producer) = start(version, &[]).await;
+        broker.create_topic("input", 1);
+        broker.append("input", 0, None, Some(b"x"));
+        let client = broker.client().await;
+        let consumer = client.consumer("g").topics(&["input"]).set("enable.auto.commit", "false");
+        let mut consumer = consumer.unwrap().build().await.unwrap();
+        consumer.poll().await.unwrap();
+        let (progress, transaction) = (consumer.progress(), written(&producer, "a").await);
+
+        client.admin().delete_topics(&["input"]).await.all().unwrap();
+        broker.create_topic("input", 1);
+        let error = transaction.add_offsets(&progress).await.unwrap_err();
+        assert_eq!(error.kind, ErrorKind::NotAssigned, "{error}");
+        assert_eq!(transaction.commit().await.unwrap_err().kind, ErrorKind::Aborted);
+        assert_eq!(broker.committed("g", "input", 0), None);
+    }
+}
