@@ -26,6 +26,9 @@ import org.apache.kafka.common.utils.Utils;
 final class Relay {
     static final Set<InetSocketAddress> OPEN = ConcurrentHashMap.newKeySet();
 
+    /** A broker whose controller has not started accepts connections, and never answers. */
+    private static final int ANSWER_MS_MAX = 60_000;
+
     private final Cluster cluster;
     private final String user;
     private final ServerSocket listener;
@@ -60,7 +63,11 @@ final class Relay {
     static AbstractResponse call(Socket socket, AbstractRequest request) throws IOException {
         var header = new RequestHeader(request.apiKey(), request.version(), Cluster.ADMIN, 0);
         write(socket, request.serializeWithHeader(header));
-        return AbstractResponse.parseResponse(read(socket), header);
+        socket.setSoTimeout(ANSWER_MS_MAX);
+        var response = read(socket);
+        // A connection that is relayed after its login may be idle for any time.
+        socket.setSoTimeout(0);
+        return AbstractResponse.parseResponse(response, header);
     }
 
     private void serve(Socket client, int port) throws IOException {
