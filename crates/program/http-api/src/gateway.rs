@@ -84,6 +84,14 @@ impl Gateway {
         })
     }
 
+    /// One of these sorted partitions, or of all if there are none, that has no leader.
+    pub(crate) fn leaderless(&self, topic: &str, partitions: &[i32]) -> Option<i32> {
+        let image = self.parts.feed.image();
+        let all = image.topic(topic)?.partitions.iter();
+        let mut leaderless = all.filter(|(_, it)| it.leader.is_none()).map(|(index, _)| index.0);
+        leaderless.find(|it| partitions.is_empty() || partitions.binary_search(it).is_ok())
+    }
+
     pub(crate) fn cluster_id(&self) -> String {
         self.parts
             .feed

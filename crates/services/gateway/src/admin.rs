@@ -52,7 +52,7 @@ macro_rules! methods {
                 request: tonic::Request<proto::$request>,
             ) -> Result<tonic::Response<proto::$response>, tonic::Status> {
                 let context = thalweg_rpc::context_of(&request);
-                let call = $crate::convert::Call { shared: self.$shared.clone(), context };
+                let call = $crate::call::Call { shared: self.$shared.clone(), context };
                 Ok(tonic::Response::new($answer(&call, request.into_inner()).await?))
             })*
             $($($others)*)?

@@ -24,10 +24,9 @@ use crate::registry::Registry;
 use crate::room::Room;
 use crate::shared::Shared;
 use crate::streams::{self, Responses};
+use messages::WAITING_MAX;
 
 pub(crate) use commit::check_commit;
-pub(crate) use stream::unreadable;
-pub(crate) use subscribe::too_late;
 
 /// Implements `thalweg.consumer.v1.Consumer`.
 pub(crate) struct ConsumerService(pub(crate) Arc<Shared>, pub(crate) Arc<Registry>);
@@ -42,7 +41,9 @@ impl proto::consumer_server::Consumer for ConsumerService {
     ) -> Result<Response<Self::ReadStream>, Status> {
         let (shared, registry) = (Arc::clone(&self.0), Arc::clone(&self.1));
         streams::open(request, |request, context, room| {
-            read::records(shared, registry, request.into_inner(), context, room)
+            streams::spawn(WAITING_MAX, |to| {
+                read::read(shared, registry, request.into_inner(), context, room, to)
+            })
         })
         .await
     }
@@ -63,7 +64,9 @@ impl proto::consumer_server::Consumer for ConsumerService {
         request: Request<Streaming<proto::FetchStreamRequest>>,
     ) -> Result<Response<Self::FetchStreamStream>, Status> {
         streams::open(request, |request, context, room| {
-            stream::records(Arc::clone(&self.0), request.into_inner(), context, room)
+            streams::spawn(WAITING_MAX, |to| {
+                stream::stream(Arc::clone(&self.0), request.into_inner(), context, room, to)
+            })
         })
         .await
     }
@@ -108,7 +111,9 @@ impl proto::consumer_server::Consumer for ConsumerService {
         request: Request<Streaming<proto::SubscribeRequest>>,
     ) -> Result<Response<Self::SubscribeStream>, Status> {
         streams::open(request, |request, context, room| {
-            subscribe::records(Arc::clone(&self.0), request.into_inner(), context, room)
+            streams::spawn(WAITING_MAX, |to| {
+                subscribe::subscribe(Arc::clone(&self.0), request.into_inner(), context, room, to)
+            })
         })
         .await
     }

@@ -1,7 +1,5 @@
 //! Converts the fields of gRPC requests to checked types. Every error names the field and the value, and says that nothing was applied.
 
-mod call;
-
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::common::v1 as common;
 use thalweg_proto::producer::v1 as producer;
@@ -10,8 +8,6 @@ use thalweg_types::{
     Acks, CompressionType, ErrorCode, IsolationLevel, PartitionIndex, ProducerEpoch, ProducerId,
     TimestampType, TopicId, TopicName, TopicPartition,
 };
-
-pub(crate) use call::Call;
 
 /// Longest piece of a wrong text that is shown back.
 const SHOWN_CHARS_MAX: usize = 64;
@@ -125,8 +121,8 @@ pub(crate) fn rack(rack: String) -> Result<String, Error> {
 }
 
 /// Refuses the request with `message`, unless it is valid.
-pub(crate) fn ensure(is_valid: bool, message: &str) -> Result<(), Error> {
-    if is_valid { Ok(()) } else { Err(Error::invalid_request(message)) }
+pub(crate) fn ensure(is_valid: bool, message: impl std::fmt::Display) -> Result<(), Error> {
+    if is_valid { Ok(()) } else { Err(Error::invalid_request(message.to_string())) }
 }
 
 /// `value`, unless it is above `max`.

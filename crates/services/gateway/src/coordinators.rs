@@ -13,6 +13,7 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{CoordinatorKey, ErrorCode, NodeId, Outcome};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use crate::call::Call;
 use crate::convert;
 use crate::shared::Shared;
 
@@ -34,11 +35,11 @@ pub(crate) async fn ask(
     version: i16,
     context: &CallContext,
 ) -> Result<Answer, Error> {
-    let call = Call { key, client: non_member(context), request: request.into(), version };
+    let call = Question { key, client: non_member(context), request: request.into(), version };
     ask_as(shared, call, wait_max(context)).await
 }
 
-impl convert::Call {
+impl Call {
     pub(crate) async fn ask(
         &self,
         key: CoordinatorKey<'_>,
@@ -54,13 +55,13 @@ impl convert::Call {
 pub(crate) struct Listed<T> {
     /// Sorted by id.
     pub(crate) items: Vec<T>,
-    /// [`NodeId::NONE`] if no coordinator is live.
+    /// The node id is [`NodeId::NONE`] if no coordinator is live.
     pub(crate) unreached: Vec<proto::UnreachedCoordinator>,
 }
 
 /// Asks every live coordinator once.
 pub(crate) async fn list_all<T>(
-    call: &convert::Call,
+    call: &Call,
     request: impl Into<Request>,
     version: i16,
     listing: fn(Result<Response, Error>) -> Result<Vec<T>, Error>,
@@ -90,7 +91,7 @@ pub(crate) fn wait_max(context: &CallContext) -> Duration {
 }
 
 /// One call about one group or transactional id.
-pub(crate) struct Call<'a> {
+pub(crate) struct Question<'a> {
     pub(crate) key: CoordinatorKey<'a>,
     pub(crate) client: ClientRef,
     pub(crate) request: Request,
@@ -113,10 +114,10 @@ impl Answer {
 /// Like [`ask`], for any client; an answer may take `answer_wait_max`.
 pub(crate) async fn ask_as(
     shared: &Shared,
-    call: Call<'_>,
+    call: Question<'_>,
     answer_wait_max: Duration,
 ) -> Result<Answer, Error> {
-    let Call { key, client, request, version } = call;
+    let Question { key, client, request, version } = call;
     let mut may_be_applied = false;
     let start = Instant::now();
     let answer_by = start + answer_wait_max;

@@ -4,10 +4,11 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
-use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use futures_util::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _};
 use thalweg_panics::Panicked;
 use thalweg_rpc::unsent::Lease;
 use thalweg_rpc::{CallContext, Error, context_of};
+use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -15,6 +16,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use crate::room::Room;
+use crate::shared::{Shared, stopping_error};
 
 pub(crate) const READ_PATH: &str = "/thalweg.consumer.v1.Consumer/Read";
 pub(crate) const FETCH_STREAM_PATH: &str = "/thalweg.consumer.v1.Consumer/FetchStream";
@@ -37,6 +39,8 @@ pub(crate) type Responses<T> = BoxStream<'static, Result<T, Status>>;
 /// A response, and its memory until the connection takes it over.
 pub(crate) type Leased<T> = (T, Option<Lease>);
 
+pub(crate) type Messages<T> = mpsc::Sender<Result<Leased<T>, Status>>;
+
 /// Starts a stream, and answers once it has a first response, or is [accepted](Room::accept) or refused. gRPC retries a call only if its
 /// error comes without headers before it (gRPC proposal `A6`).
 pub(crate) async fn open<Q, T: Send + 'static>(
@@ -55,8 +59,63 @@ pub(crate) async fn open<Q, T: Send + 'static>(
     Ok(Response::new(responses.boxed()))
 }
 
+/// Does `work` in a task of its own. Its error ends the stream. So many of its messages may wait for the connection.
+pub(crate) fn spawn<T: Send + 'static, F: Future<Output = Result<(), Error>> + Send + 'static>(
+    waiting_max: usize,
+    work: impl FnOnce(Messages<T>) -> F,
+) -> Responses<T> {
+    let (messages, sent) = mpsc::channel(waiting_max);
+    let work = Box::pin(work(messages.clone()));
+    let task = tokio::spawn(async move {
+        if let Err(error) = work.await {
+            // The send fails only if the client has disconnected.
+            let _ = messages.send(Err(error.into())).await;
+        }
+    });
+    responses_of(task, sent)
+}
+
+/// Resolves when the client is gone, the gateway stops or the deadline has passed.
+pub(crate) async fn interrupted<T>(
+    shared: &Shared,
+    context: &CallContext,
+    messages: &Messages<T>,
+) -> Result<(), Error> {
+    tokio::select! {
+        biased;
+        () = messages.closed() => Ok(()),
+        () = shared.stopped() => Err(stopping_error()),
+        () = context.deadline.passed() => Err(too_late()),
+    }
+}
+
+/// Waits for the first request, in which `pick` must find the start. `None` if the client leaves before that.
+pub(crate) async fn start<Q, S, T>(
+    shared: &Shared,
+    context: &CallContext,
+    messages: &Messages<T>,
+    requests: &mut (impl Stream<Item = Result<Q, Status>> + Unpin),
+    pick: impl FnOnce(Q) -> Option<S>,
+) -> Result<Option<S>, Error> {
+    let _unstarted = shared.budgets.hold_unstarted(&context.caller.identity.principal)?;
+    let first = tokio::select! {
+        result = interrupted(shared, context, messages) => result.map(|()| None)?,
+        first = requests.try_next() => first.map_err(unreadable)?,
+    };
+    let other = || Error::invalid_request("the first message must be start");
+    first.map(|first| pick(first).ok_or_else(other)).transpose()
+}
+
+fn too_late() -> Error {
+    Error::new(ErrorCode::RequestTimedOut, "the stream's deadline has passed").not_applied()
+}
+
+pub(crate) fn unreadable(status: Status) -> Error {
+    Error::refused_by_library(&status).unwrap_or_else(|| Error::from(status)).not_applied()
+}
+
 /// Yields what `task` sends. If the task panics, the stream ends with an error, because a plain end would tell the client that all went well.
-pub(crate) fn responses_of<T: Send + 'static>(
+fn responses_of<T: Send + 'static>(
     task: JoinHandle<()>,
     sent: mpsc::Receiver<Result<Leased<T>, Status>>,
 ) -> Responses<T> {

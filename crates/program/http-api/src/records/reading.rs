@@ -18,7 +18,7 @@ use thalweg_rpc::Error;
 use thalweg_rpc::slices::{self, Messages};
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::gateway::Gateway;
 use crate::problem::Problem;
@@ -40,8 +40,9 @@ const SEARCH_TIME_MAX: Duration = Duration::from_secs(30);
 const SEARCHES_IN_FLIGHT_MAX: usize = 4;
 const SEARCH_BYTES: u32 = 256 << 10;
 
-/// Read waits for a missing leader, but an HTTP client gets a status instead. Looking up the starts of a wide topic takes longer.
-const CHECK_TIME_MAX: Duration = Duration::from_secs(5);
+/// Read waits for a missing leader, but an HTTP client gets a status after this time. Leaders that are only busy get far longer.
+const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
+const OPENING_TIME_MAX: Duration = Duration::from_secs(60);
 
 pub(super) enum Start {
     Everywhere(StartAt),
@@ -143,14 +144,19 @@ impl Reading {
             let first = responses.next().await?.ok_or(ErrorCode::UnknownServerError)?;
             Ok((responses, first))
         };
-        let is_wide = self.request.cursor.is_empty() && self.partition_count > 100;
-        timeout(if is_wide { SEARCH_TIME_MAX } else { CHECK_TIME_MAX }, opening)
-            .await
-            .unwrap_or_else(|_| {
-                let message =
-                    format!("a partition of {} has no leader that answers", self.request.topic);
-                Err(Error::new(ErrorCode::LeaderNotAvailable, message).not_applied())
-            })
+        let ReadRequest { topic, partitions, .. } = &self.request;
+        let leaderless = async {
+            loop {
+                sleep(LEADER_WAIT_MAX).await;
+                if let Some(partition) = self.gateway.leaderless(topic, partitions) {
+                    return format!("{topic}-{partition} has no leader");
+                }
+            }
+        };
+        tokio::select! {
+            opened = timeout(OPENING_TIME_MAX, opening) => opened.map_err(|_| Error::timed_out(OPENING_TIME_MAX))?,
+            message = leaderless => Err(Error::new(ErrorCode::LeaderNotAvailable, message).not_applied()),
+        }
     }
 
     async fn starts_of_last(

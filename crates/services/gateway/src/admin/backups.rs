@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
-use crate::convert::Call;
+use crate::call::Call;
 use crate::shared::OWN_CHANGE_WAIT_MAX;
 
 /// A broker gives a bucket that hangs up after two calls of ten seconds.

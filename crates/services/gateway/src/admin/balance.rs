@@ -5,7 +5,8 @@ use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 
 use super::cluster::{self, BROKERS_MAX, MOVES_MAX};
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 
 /// The largest throttle. A broker's configs hold signed numbers.
 const THROTTLE_MAX: u64 = i64::MAX as u64;

@@ -9,7 +9,8 @@ use thalweg_types::access::Operation::{Alter, Delete};
 use thalweg_types::{NodeId, PartitionIndex, TopicId};
 
 use super::{TOPICS_MAX, trash};
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 use crate::rights::Refused;
 
 /// Partitions of one topic.

@@ -5,7 +5,8 @@ use std::time::Duration;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::Error;
 
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 
 const CONNECTIONS_MAX: u32 = 10_000;
 const TEXT_BYTES_MAX: usize = 256;

@@ -9,7 +9,8 @@ use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_rpc::Error;
 use thalweg_types::{LogIndex, NodeId, Uuid};
 
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 
 /// Partitions of one call.
 const PARTITIONS_MAX: usize = 10_000;

@@ -10,7 +10,8 @@ use thalweg_types::NodeId;
 use thalweg_types::access::Operation::{self, AlterConfigs, DescribeConfigs};
 
 use super::losses::{self, Refusal};
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 
 /// Resources in one call, and changes of each.
 const ITEMS_MAX: usize = 1_000;

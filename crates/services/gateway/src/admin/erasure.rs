@@ -11,7 +11,7 @@ use thalweg_types::{BackupStage, TopicName};
 use tonic::Response;
 
 use super::backups::{audited, backup_broker};
-use crate::convert::Call;
+use crate::call::Call;
 use crate::rights::keep_visible;
 
 pub(super) async fn erase(

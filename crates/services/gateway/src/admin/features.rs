@@ -8,7 +8,8 @@ use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_rpc::Error;
 
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 
 /// Features of one call.
 const UPDATES_MAX: usize = 1_000;

@@ -11,7 +11,8 @@ use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation::{self, Delete, Describe, DescribeConfigs, Read};
 
 use super::page::Page;
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 use crate::coordinators::Listed;
 use crate::groups::{
     describe as groups, diagnose as diagnosis, group_id, lag as lags, offsets, reset as resets,

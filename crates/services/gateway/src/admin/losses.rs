@@ -24,7 +24,7 @@ use thalweg_types::{ErrorCode, NodeId};
 
 use super::backups::{ask, live_brokers};
 use super::storage::ASKED_AT_ONCE;
-use crate::convert::Call;
+use crate::call::Call;
 
 /// The partitions of a broker that takes longer stay uncounted.
 const COUNT_TIME_MAX: Duration = Duration::from_secs(10);

@@ -10,7 +10,8 @@ use thalweg_types::access::Operation::{Alter, Delete, Describe};
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex};
 
 use super::storage::ASKED_AT_ONCE;
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 use crate::shared::unknown_topic;
 
 pub(super) async fn describe(

@@ -8,7 +8,8 @@ use thalweg_types::access::Operation::Read;
 use thalweg_types::{CoordinatorKey, ErrorCode};
 
 use super::groups::allowed_group;
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 use crate::coordinators::{check, shown, unexpected};
 
 const LEAVE_VERSION: i16 = 5;

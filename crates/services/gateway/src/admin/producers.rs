@@ -5,7 +5,8 @@ use thalweg_routes::ProducerFilter;
 use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Read;
 
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 use crate::coordinators::unexpected;
 
 pub(super) async fn describe(

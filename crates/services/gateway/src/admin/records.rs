@@ -10,7 +10,8 @@ use thalweg_types::access::Operation::Delete;
 use thalweg_types::{ErrorCode, Offset, PartitionIndex, TopicPartition};
 
 use super::storage::ASKED_AT_ONCE;
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 
 /// How long a leader waits for open transactions and for its followers.
 const WAIT_MAX: Duration = Duration::from_secs(20);

@@ -7,7 +7,8 @@ use thalweg_rpc::Error;
 use thalweg_types::LogIndex;
 
 use super::cluster::BROKERS_MAX;
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 
 /// The timeout is long because a recovery changes every partition.
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(120);

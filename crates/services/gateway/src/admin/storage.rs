@@ -11,7 +11,8 @@ use thalweg_types::{NodeId, TopicPartition};
 
 use super::backups::live_brokers;
 use super::cluster::BROKERS_MAX;
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 
 /// Brokers asked at a time.
 pub(super) const ASKED_AT_ONCE: usize = 32;

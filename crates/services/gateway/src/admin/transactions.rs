@@ -13,7 +13,8 @@ use thalweg_types::{ProducerId, TopicName, TopicPartition};
 
 use super::TOPICS_MAX;
 use super::page::Page;
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 use crate::coordinators::Listed;
 use crate::rights::keep_visible;
 use crate::shared::unknown_topic;

@@ -8,7 +8,8 @@ use thalweg_types::access::Operation::{Delete, Describe, Read};
 use thalweg_types::{ErrorCode, TopicId};
 
 use super::page::Page;
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 use crate::rights::keep_visible;
 
 pub(super) async fn list(

@@ -9,7 +9,8 @@ use thalweg_rpc::Error;
 use thalweg_types::{LogIndex, PartitionIndex, TopicIdPartition};
 
 use super::cluster::{public_name, references};
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 
 /// Partitions of one call.
 const PARTITIONS_MAX: usize = 1_000;

@@ -1,18 +1,10 @@
 //! Encodes the messages that bring records to a client. Their records and batches are not copied, unless they are small.
 
-use std::pin::Pin;
-
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::stubs::Encoded;
 use thalweg_proto::stubs::slices::Slices;
-use thalweg_rpc::{CallContext, Error};
-use tokio::sync::mpsc;
-use tonic::Status;
 
 use super::reader::Piece;
-use super::too_late;
-use crate::shared::{Shared, stopping_error};
-use crate::streams::Leased;
 
 pub(super) const BYTES_DEFAULT: u32 = 1024 * 1024;
 
@@ -25,7 +17,7 @@ const PARTITIONS_TAG: u32 = 1;
 const BATCHES_TAG: u32 = 9;
 const SUBSCRIBED_TAG: u32 = 5;
 
-pub(super) type Messages<M> = mpsc::Sender<Result<Leased<Encoded<M>>, Status>>;
+pub(super) type Messages<M> = crate::streams::Messages<Encoded<M>>;
 
 /// Encodes `message` with the pieces as its `partitions`.
 pub(super) fn with_pieces<M: prost::Message + Default>(
@@ -60,20 +52,4 @@ pub(super) fn subscribed(
     let mut response = Encoded::of(&proto::SubscribeResponse::default());
     response.0.put_nested(SUBSCRIBED_TAG, with_pieces(&records, pieces).0);
     response
-}
-
-/// Does a stream's work until it ends, the client is gone, the gateway stops or the deadline has passed.
-pub(super) async fn while_open<M>(
-    shared: &Shared,
-    context: &CallContext,
-    messages: &Messages<M>,
-    work: Pin<&mut impl Future<Output = Result<(), Error>>>,
-) -> Result<(), Error> {
-    tokio::select! {
-        biased;
-        () = messages.closed() => Ok(()),
-        () = shared.stopped() => Err(stopping_error()),
-        () = context.deadline.passed() => Err(too_late()),
-        result = work => result,
-    }
 }

@@ -3,18 +3,14 @@
 //! The cursor moves only with the response that has the records, so a client can go on from any response without a gap or a repeat.
 
 use std::collections::BTreeSet;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::BoxStream;
 use thalweg_metadata_core::access::QuotaKind::{ConsumerBytes, RequestTime};
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_proto::stubs::Encoded;
 use thalweg_routes::{Cursor, OffsetQuery, TopicShape};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
-use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::fetch;
@@ -29,7 +25,7 @@ use crate::decode::Form;
 use crate::registry::Registry;
 use crate::room::Room;
 use crate::shared::{OWN_CHANGE_WAIT_MAX, Shared, unknown_topic};
-use crate::streams::responses_of;
+use crate::streams::interrupted;
 
 /// A following stream waits so long to check all positions of its cursor before its first response.
 const CHECK_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -55,32 +51,27 @@ struct Read<'a> {
     has_news: bool,
 }
 
-/// The responses of one call. The work is done in a task of its own.
-pub(super) fn records(
+pub(super) async fn read(
     shared: Arc<Shared>,
     registry: Arc<Registry>,
     request: proto::ReadRequest,
     context: CallContext,
     room: Room,
-) -> BoxStream<'static, Result<Encoded<proto::ReadResponse>, tonic::Status>> {
-    let (messages, stream) = mpsc::channel(messages::WAITING_MAX);
-    let task = tokio::spawn(async move {
-        let work = pin!(async {
-            let skips_deleted = request.skip_deleted;
-            let (reader, wait_max) =
-                open(&shared, &registry, request, &context, room.clone()).await?;
-            let sent = proto::ReadResponse::default();
-            let mut read =
-                Read { messages: &messages, reader, room, skips_deleted, sent, has_news: true };
-            read.begin(wait_max).await?;
-            read.run().await
-        });
-        if let Err(error) = messages::while_open(&shared, &context, &messages, work).await {
-            // The send fails only if the client has disconnected.
-            let _ = messages.send(Err(error.into())).await;
-        }
-    });
-    responses_of(task, stream)
+    messages: Messages,
+) -> Result<(), Error> {
+    let work = async {
+        let (skips_deleted, sent) = (request.skip_deleted, proto::ReadResponse::default());
+        let (reader, wait_max) = open(&shared, &registry, request, &context, room.clone()).await?;
+        let mut read =
+            Read { messages: &messages, reader, room, skips_deleted, sent, has_news: true };
+        read.begin(wait_max).await?;
+        read.run().await
+    };
+    tokio::select! {
+        biased;
+        result = interrupted(&shared, &context, &messages) => result,
+        result = work => result,
+    }
 }
 
 /// The reader, and how long the first response may wait for partitions without a leader.

@@ -3,17 +3,14 @@
 //! The [`Reader`] fetches and cuts the messages. This file adds the credit, and reports each partition's errors to the client.
 
 use std::collections::BTreeMap;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::BoxStream;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::stubs::Encoded;
 use thalweg_rpc::{CallContext, Error};
-use tokio::sync::mpsc;
 use tokio::time::sleep_until;
-use tonic::{Status, Streaming};
+use tonic::Streaming;
 
 use super::credit::Credit;
 use super::fetch;
@@ -24,7 +21,7 @@ use crate::convert::Name;
 use crate::decode::{Form, RECORD_OVERHEAD_BYTES};
 use crate::room::Room;
 use crate::shared::{Shared, stopping_error};
-use crate::streams::responses_of;
+use crate::streams::{self, interrupted, unreadable};
 use proto::fetch_stream_request::Message;
 
 const WAIT_MS_DEFAULT: u32 = 500;
@@ -35,35 +32,28 @@ type Messages = messages::Messages<proto::FetchStreamResponse>;
 /// later end on its next stream, and miss the records in between.
 type Unlisted = BTreeMap<Name, proto::FetchedPartition>;
 
-/// The messages of one stream. The work is done in a task of its own until the client is gone, the deadline has passed, or nothing
-/// is left to follow.
-pub(super) fn records(
+/// Goes on until the client is gone, the deadline has passed, or nothing is left to follow.
+pub(super) async fn stream(
     shared: Arc<Shared>,
     requests: Streaming<proto::FetchStreamRequest>,
     context: CallContext,
     room: Room,
-) -> BoxStream<'static, Result<Encoded<proto::FetchStreamResponse>, Status>> {
-    let (messages, stream) = mpsc::channel(messages::WAITING_MAX);
-    let task = tokio::spawn(async move {
-        let mut unlisted = Unlisted::default();
-        let result = {
-            let work = pin!(follow(&shared, &context, room, requests, &messages, &mut unlisted));
-            messages::while_open(&shared, &context, &messages, work).await
-        };
-        if let Err(error) = result {
-            // The sends fail only if the client has disconnected.
-            if error == stopping_error() && !unlisted.is_empty() {
-                let charged_bytes = (unlisted.len() * RECORD_OVERHEAD_BYTES) as u64;
-                let last = proto::FetchStreamResponse {
-                    partitions: unlisted.into_values().collect(),
-                    charged_bytes,
-                };
-                let _ = messages.send(Ok((Encoded::of(&last), None))).await;
-            }
-            let _ = messages.send(Err(error.into())).await;
-        }
-    });
-    responses_of(task, stream)
+    messages: Messages,
+) -> Result<(), Error> {
+    let mut unlisted = Unlisted::default();
+    let result = tokio::select! {
+        biased;
+        result = interrupted(&shared, &context, &messages) => result,
+        result = follow(&shared, &context, room, requests, &messages, &mut unlisted) => result,
+    };
+    if result == Err(stopping_error()) && !unlisted.is_empty() {
+        let charged_bytes = (unlisted.len() * RECORD_OVERHEAD_BYTES) as u64;
+        let partitions = unlisted.into_values().collect();
+        let last = proto::FetchStreamResponse { partitions, charged_bytes };
+        // The send fails only if the client has disconnected.
+        let _ = messages.send(Ok((Encoded::of(&last), None))).await;
+    }
+    result
 }
 
 async fn follow(
@@ -74,12 +64,12 @@ async fn follow(
     messages: &Messages,
     unlisted: &mut Unlisted,
 ) -> Result<(), Error> {
-    let unstarted = shared.budgets.hold_unstarted(&context.caller.identity.principal)?;
-    let Some(first) = requests.message().await.map_err(unreadable)? else { return Ok(()) };
-    drop(unstarted);
-    let Some(Message::Start(mut start)) = first.message else {
-        return Err(Error::invalid_request("the first message must be start"));
+    let pick = |first: proto::FetchStreamRequest| match first.message? {
+        Message::Start(start) => Some(start),
+        Message::CreditBytes(_) => None,
     };
+    let start = streams::start(shared, context, messages, &mut requests, pick);
+    let Some(mut start) = start.await? else { return Ok(()) };
     let mut credit = Credit::new(start.credit_bytes)?;
     credit.begin_waiting();
     let starts = std::mem::take(&mut start.partitions);
@@ -179,8 +169,4 @@ fn terms(start: proto::FetchStreamStart, shared: &Shared) -> Result<Terms, Error
         leader_wait_max: shared.leader_wait_max,
         ..Terms::new(form, isolation, convert::rack(start.rack)?, max_bytes as usize)
     })
-}
-
-pub(crate) fn unreadable(status: Status) -> Error {
-    Error::refused_by_library(&status).unwrap_or_else(|| Error::from(status)).not_applied()
 }

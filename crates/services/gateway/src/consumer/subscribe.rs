@@ -24,24 +24,19 @@ mod unfinished;
 
 use std::sync::Arc;
 
-use futures_util::stream::BoxStream;
-use futures_util::{Stream, TryStreamExt as _};
+use futures_util::Stream;
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_proto::stubs::Encoded;
 use thalweg_rpc::{CallContext, Error};
-use thalweg_types::ErrorCode;
-use tokio::sync::mpsc;
 use tokio::time::timeout;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use super::credit::Credit;
 use super::messages;
 use super::reader::{Reader, Terms};
-use super::stream::unreadable;
 use crate::drain::LAST_COMMIT_WAIT_MAX;
 use crate::room::Room;
 use crate::shared::{Shared, stopping_error};
-use crate::streams::responses_of;
+use crate::streams::{self, interrupted};
 use holding::Holding;
 use membership::Membership;
 use options::Options;
@@ -50,42 +45,20 @@ use session::Session;
 
 type Messages = messages::Messages<proto::SubscribeResponse>;
 
-/// The messages of one stream. The member leaves when the stream ends, however it ends.
-pub(super) fn records(
-    shared: Arc<Shared>,
-    requests: Streaming<proto::SubscribeRequest>,
-    context: CallContext,
-    room: Room,
-) -> BoxStream<'static, Result<Encoded<proto::SubscribeResponse>, Status>> {
-    let (messages, stream) = mpsc::channel(messages::WAITING_MAX);
-    let task = tokio::spawn(async move {
-        if let Err(error) = subscribe(shared, requests, context, room, &messages).await {
-            // The send fails only if the client has disconnected.
-            let _ = messages.send(Err(error.into())).await;
-        }
-    });
-    responses_of(task, stream)
-}
-
-async fn subscribe(
+/// The member leaves when the stream ends, however it ends.
+pub(super) async fn subscribe(
     shared: Arc<Shared>,
     mut requests: impl Stream<Item = Result<proto::SubscribeRequest, Status>> + Unpin,
     context: CallContext,
     room: Room,
-    messages: &Messages,
+    messages: Messages,
 ) -> Result<(), Error> {
-    let unstarted = shared.budgets.hold_unstarted(&context.caller.identity.principal)?;
-    let first = tokio::select! {
-        () = messages.closed() => return Ok(()),
-        () = shared.stopped() => return Err(stopping_error()),
-        () = context.deadline.passed() => return Err(too_late()),
-        first = requests.try_next() => first.map_err(unreadable)?,
+    let pick = |first: proto::SubscribeRequest| match first.message? {
+        Message::Start(start) => Some(start),
+        _ => None,
     };
-    drop(unstarted);
-    let Some(first) = first else { return Ok(()) };
-    let Some(Message::Start(mut start)) = first.message else {
-        return Err(Error::invalid_request("the first message must be start"));
-    };
+    let start = streams::start(&shared, &context, &messages, &mut requests, pick);
+    let Some(mut start) = start.await? else { return Ok(()) };
     if start.client_id.is_empty() {
         context.client_id.as_str().clone_into(&mut start.client_id);
     }
@@ -115,12 +88,10 @@ async fn subscribe(
         reader,
     );
     let result = tokio::select! {
-        () = messages.closed() => Ok(()),
-        () = shared.stopped() => Err(stopping_error()),
-        () = context.deadline.passed() => Err(too_late()),
+        result = interrupted(&shared, &context, &messages) => result,
         () = draining.overdue() => Err(stopping_error()),
         error = holding.ended() => Err(error),
-        result = session.run(&mut requests, messages, &draining) => result,
+        result = session.run(&mut requests, &messages, &draining) => result,
     };
     // Commit once more, so that the client's last acknowledgements are not lost.
     match timeout(LAST_COMMIT_WAIT_MAX, session.commit_last()).await {
@@ -135,8 +106,4 @@ async fn subscribe(
         membership.leave().await;
     }
     result
-}
-
-pub(crate) fn too_late() -> Error {
-    Error::new(ErrorCode::RequestTimedOut, "the stream's deadline has passed").not_applied()
 }

@@ -10,7 +10,7 @@ use thalweg_rpc::Error;
 use thalweg_types::{CoordinatorKey, ErrorCode};
 
 use super::by_topic;
-use crate::convert::Call;
+use crate::call::Call;
 use crate::coordinators::{self, Listed, list_all, unexpected};
 
 const CONSUMER_DESCRIBE_VERSION: i16 = 1;

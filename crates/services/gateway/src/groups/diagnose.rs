@@ -13,7 +13,8 @@ use tokio::time::{Instant, sleep_until};
 
 use super::offsets::{self, UNFINISHED_NOTE};
 use super::{describe, lag};
-use crate::convert::{Call, Name};
+use crate::call::Call;
+use crate::convert::Name;
 
 /// Pause between two samples of the members.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);

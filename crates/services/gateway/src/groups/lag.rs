@@ -23,7 +23,8 @@ use thalweg_types::{ErrorCode, IsolationLevel, Offset};
 
 use super::offsets::Kept;
 use super::{describe, offsets, share};
-use crate::convert::{Call, Name};
+use crate::call::Call;
+use crate::convert::Name;
 use crate::short_reads;
 use crate::transactions::blocking;
 

@@ -16,7 +16,7 @@ use thalweg_types::Caller;
 use tokio::time::{Instant, sleep};
 
 use super::{describe, lag};
-use crate::convert::Call;
+use crate::call::Call;
 use crate::metrics::group_lag::{Labels, TopicLag};
 use crate::shared::Shared;
 

@@ -18,7 +18,8 @@ use thalweg_rpc::{CallContext, Deadline, Error};
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{CoordinatorKey, ErrorCode, TopicId, TopicName, Uuid};
 
-use crate::convert::{Call, Name};
+use crate::call::Call;
+use crate::convert::Name;
 use crate::coordinators::{self, ANSWER_WAIT_MAX, ask, ask_as, check, shown, unexpected};
 use crate::shared::Shared;
 
@@ -123,7 +124,7 @@ pub(crate) async fn commit_by_id(
     let names: Vec<Name> = positions.keys().cloned().collect();
     let request = commit_request(group, member, positions, ids).into();
     let key = CoordinatorKey::Group(group);
-    let call = coordinators::Call { key, client, request, version: ids.version() };
+    let call = coordinators::Question { key, client, request, version: ids.version() };
     let answer = ask_as(shared, call, ANSWER_WAIT_MAX.min(deadline.remaining())).await?;
     let Response::OffsetCommit(response) = &answer.response else { return Err(unexpected()) };
     let mut told: BTreeMap<Name, i16> = BTreeMap::new();

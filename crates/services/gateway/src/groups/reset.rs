@@ -16,7 +16,8 @@ use thalweg_types::{ErrorCode, IsolationLevel, Offset, Timestamp};
 use super::lag::{Ends, ends};
 use super::offsets::{GroupOffset, Member, Starts};
 use super::{describe, offsets, share};
-use crate::convert::{self, Call, Name};
+use crate::call::Call;
+use crate::convert::{self, Name};
 use crate::coordinators::{non_member, unexpected};
 use proto::reset_group_offsets_request::To;
 

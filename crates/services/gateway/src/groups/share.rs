@@ -23,7 +23,8 @@ use thalweg_types::{
 use super::by_topic;
 use super::describe::{check, state, what};
 use super::offsets::{GroupOffset, Kept};
-use crate::convert::{Call, Name};
+use crate::call::Call;
+use crate::convert::Name;
 use crate::coordinators::unexpected;
 use crate::shared::Shared;
 

@@ -11,7 +11,7 @@ use thalweg_types::CoordinatorKey;
 
 use super::by_topic;
 use super::describe::{check, state};
-use crate::convert::Call;
+use crate::call::Call;
 use crate::coordinators::unexpected;
 
 const DESCRIBE_VERSION: i16 = 1;

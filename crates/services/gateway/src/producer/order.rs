@@ -1,6 +1,5 @@
 //! A validated produce request: its options as domain types, and its records or batch.
 
-use std::fmt::Display;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,7 +14,7 @@ use thalweg_types::{
 
 use super::request::{ProduceRequest, RECORDS_MAX, Records};
 use super::token::Token;
-use crate::convert;
+use crate::convert::{self, ensure};
 use crate::transactions::transactional_id;
 use proto::produce_request::Payload;
 
@@ -75,7 +74,7 @@ pub(super) fn check(request: ProduceRequest) -> Result<(Order, Load), Error> {
     if let Some(offset) = request.expected_offset {
         not_negative("expected_offset", offset)?;
         let message = "partition is required with expected_offset: offsets are per partition";
-        require(order.partition.is_some(), message)?;
+        ensure(order.partition.is_some(), message)?;
     }
     let is_repeatable = order.numbered.is_some() || order.request_id.is_some();
     if (order.transaction.is_some() || is_repeatable) && order.acks != Acks::All {
@@ -139,7 +138,7 @@ fn check_records(order: &Order, records: Records) -> Result<Load, Error> {
     convert::some_but_at_most("records", records.count, RECORDS_MAX)?;
     let message = "partition is required with producer: sequence numbers are per partition; to write by \
                    key, name the topic in InitProducer and send its producer_token instead";
-    require(order.producer.is_none() || order.partition.is_some(), message)?;
+    ensure(order.producer.is_none() || order.partition.is_some(), message)?;
     Ok(Load::Records(records))
 }
 
@@ -147,10 +146,10 @@ fn check_batch(order: &Order, batch: Bytes) -> Result<Load, Error> {
     let Some(partition) = order.partition else {
         return Err(Error::invalid_request("partition is required with batch"));
     };
-    require(order.compression == CompressionType::None, "compression must not be set with batch")?;
+    ensure(order.compression == CompressionType::None, "compression must not be set with batch")?;
     if let Some(given) = order.producer {
         let message = "producer must not be set with batch, except to give a transactional_id";
-        require(order.transaction.is_some(), message)?;
+        ensure(order.transaction.is_some(), message)?;
         // A header that cannot be read is refused with the rest of the batch.
         if let Ok(header) = BatchHeader::parse(&batch) {
             check_transactional_batch(&header, given)?;
@@ -165,7 +164,7 @@ fn check_transactional_batch(
 ) -> Result<(), Error> {
     // The log would take it as a plain batch, and no abort would hide it.
     let message = "transactional_id is set, but the batch lacks the transactional flag";
-    require(header.attributes.is_transactional(), message)?;
+    ensure(header.attributes.is_transactional(), message)?;
     let (id, epoch, sequence) = (header.producer_id, header.producer_epoch, header.base_sequence);
     if given != (id, epoch, sequence) && given != (ProducerId(0), ProducerEpoch(0), Sequence(0)) {
         return Err(Error::invalid_request(format!(
@@ -190,9 +189,5 @@ fn check_transaction(id: &str) -> Result<Option<Transaction>, Error> {
 }
 
 fn not_negative(field: &str, value: i64) -> Result<(), Error> {
-    require(value >= 0, format_args!("{field} must not be negative: {value}"))
-}
-
-fn require(is_met: bool, otherwise: impl Display) -> Result<(), Error> {
-    if is_met { Ok(()) } else { Err(Error::invalid_request(otherwise.to_string())) }
+    ensure(value >= 0, format_args!("{field} must not be negative: {value}"))
 }

@@ -10,7 +10,7 @@ use thalweg_rpc::Error;
 use thalweg_types::{CoordinatorKey, ErrorCode};
 
 use super::worker::Worker;
-use crate::coordinators::{ANSWER_WAIT_MAX, Call, ask_as, error_of, shown, unexpected};
+use crate::coordinators::{ANSWER_WAIT_MAX, Question, ask_as, error_of, shown, unexpected};
 use crate::shared::Shared;
 
 const VERSION: i16 = 1;
@@ -70,7 +70,7 @@ impl<'a> Member<'a> {
     async fn beat(&mut self, wait_max: Duration) -> Result<(), Error> {
         let key = CoordinatorKey::Group(&self.heartbeat.group_id);
         let (client, request) = (self.client.clone(), self.heartbeat.clone().into());
-        let call = Call { key, client, request, version: VERSION };
+        let call = Question { key, client, request, version: VERSION };
         let response = ask_as(self.shared, call, wait_max).await?.response;
         let Response::ShareGroupHeartbeat(answer) = response else { return Err(unexpected()) };
         let what = format!("cannot work in {}", shown(key));

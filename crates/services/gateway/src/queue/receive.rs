@@ -13,7 +13,6 @@ use thalweg_proto::stubs::Encoded;
 use thalweg_routes::Impatient;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_share_core::SessionEnd;
-use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::{Status, Streaming};
 
@@ -23,16 +22,15 @@ use super::pending_acks::PendingAcks;
 use super::results::Results;
 use super::worker::Worker;
 use super::{BYTES_DEFAULT, RECORDS_MAX};
-use crate::consumer::{too_late, unreadable};
 use crate::convert;
 use crate::drain::Draining;
 use crate::groups::share::config;
 use crate::room::Room;
 use crate::shared::{Shared, stopping_error};
-use crate::streams::{Leased, responses_of};
+use crate::streams::{self, Messages, unreadable};
 use proto::receive_request::Message;
 
-type Responses = mpsc::Sender<Result<Leased<Encoded<proto::ReceiveResponse>>, Status>>;
+type Responses = Messages<Encoded<proto::ReceiveResponse>>;
 
 /// What the client has sent since the last exchange.
 struct Inbox {
@@ -50,15 +48,7 @@ pub(super) fn deliveries(
     room: Room,
 ) -> BoxStream<'static, Result<Encoded<proto::ReceiveResponse>, Status>> {
     // The channel is small because acquisition locks keep running while a response waits in it.
-    let (responses, stream) = mpsc::channel(1);
-    let task = tokio::spawn(async move {
-        if let Err(error) = Box::pin(receive(&shared, requests, &context, &room, &responses)).await
-        {
-            // Only fails when the client is gone.
-            let _ = responses.send(Err(error.into())).await;
-        }
-    });
-    responses_of(task, stream)
+    streams::spawn(1, async move |to| receive(&shared, requests, &context, &room, &to).await)
 }
 
 async fn receive(
@@ -68,23 +58,12 @@ async fn receive(
     room: &Room,
     responses: &Responses,
 ) -> Result<(), Error> {
-    let interrupted = || async {
-        tokio::select! {
-            () = responses.closed() => Ok(()),
-            () = shared.stopped() => Err(stopping_error()),
-            () = context.deadline.passed() => Err(too_late()),
-        }
+    let pick = |first: proto::ReceiveRequest| match first.message? {
+        Message::Start(start) => Some(start),
+        _ => None,
     };
-    let unstarted = shared.budgets.hold_unstarted(&context.caller.identity.principal)?;
-    let first = tokio::select! {
-        result = interrupted() => return result,
-        first = requests.try_next() => first.map_err(unreadable)?,
-    };
-    drop(unstarted);
-    let Some(first) = first else { return Ok(()) };
-    let Some(Message::Start(start)) = first.message else {
-        return Err(Error::invalid_request("the first message must be start"));
-    };
+    let start = streams::start(shared, context, responses, &mut requests, pick);
+    let Some(start) = start.await? else { return Ok(()) };
     let in_flight = Mutex::new(InFlight::new(&start)?);
     let mut worker = Worker::new(shared, context, room, &start.group_id, &start.topics)?;
     let draining = shared.drain.enter().ok_or_else(stopping_error)?;
@@ -104,7 +83,7 @@ async fn receive(
     let group = worker.group.clone();
     let (session_end, result) = tokio::select! {
         biased;
-        result = interrupted() => (SessionEnd::Broken, result),
+        result = streams::interrupted(shared, context, responses) => (SessionEnd::Broken, result),
         () = draining.overdue() => (SessionEnd::Broken, Err(stopping_error())),
         error = member.stay() => (SessionEnd::Broken, Err(error)),
         () = renew_locks(shared, &group, &in_flight) => (SessionEnd::Broken, Ok(())),

@@ -17,7 +17,8 @@ use thalweg_types::{
 use tokio::time::timeout;
 
 use super::{blocking, check_enabled, describe};
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 use crate::coordinators::{non_member, shown, wait_max};
 use proto::{TransactionOwner as Owner, TransactionState as State};
 

@@ -13,7 +13,8 @@ use thalweg_types::access::Operation::Describe;
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, TopicPartition};
 
 use super::describe::{self, UNFINISHED};
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 use crate::short_reads;
 use proto::{BlockingTransaction, TransactionOwner as Owner};
 

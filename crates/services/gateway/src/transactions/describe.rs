@@ -6,7 +6,7 @@ use thalweg_rpc::Error;
 use thalweg_types::{CoordinatorKey, ErrorCode, TRANSACTIONS_TOPIC};
 
 use super::blocking;
-use crate::convert::Call;
+use crate::call::Call;
 use crate::coordinators::{Listed, check, list_all, shown, unexpected};
 use proto::TransactionState as State;
 

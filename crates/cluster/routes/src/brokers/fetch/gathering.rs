@@ -31,6 +31,8 @@ use part::{Part, Stage};
 
 /// The time for the reads of a fetch that does not wait for records.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
+/// While such a fetch has nothing, that time begins anew whenever its broker answers another reader, but only for so long.
+const BUSY_TIME_MAX: Duration = Duration::from_secs(20);
 /// The time for the reads under way when a wait ends with records, and when it ends without.
 const LAST_READS_TIME_MAX: Duration = Duration::from_millis(250);
 const ONLY_READS_TIME_MAX: Duration = Duration::from_millis(500);
@@ -124,7 +126,7 @@ impl<'a, 'm> Gathering<'a, 'm> {
             let end = match ended_at {
                 None => until,
                 Some(_) if !self.expects_answers() => return Ok(()),
-                Some(ended_at) => ended_at + self.grace(),
+                Some(ended_at) => self.grace_end(ended_at),
             };
             if now >= end {
                 self.note_silence(|_| true);
@@ -193,11 +195,16 @@ impl<'a, 'm> Gathering<'a, 'm> {
         })
     }
 
-    fn grace(&self) -> Duration {
+    fn grace_end(&self, ended_at: Instant) -> Instant {
         match (self.waits, self.found_bytes()) {
-            (false, _) => ANSWER_TIME_MAX,
-            (true, 0) => ONLY_READS_TIME_MAX,
-            (true, _) => LAST_READS_TIME_MAX,
+            (false, 0) => {
+                let reading = self.parts.iter().filter(|it| matches!(it.stage, Stage::Reading(_)));
+                let heard = reading.filter_map(|it| it.route.as_ref()?.session.answered_at());
+                heard.fold(ended_at, Instant::max).min(ended_at + BUSY_TIME_MAX) + ANSWER_TIME_MAX
+            }
+            (false, _) => ended_at + ANSWER_TIME_MAX,
+            (true, 0) => ended_at + ONLY_READS_TIME_MAX,
+            (true, _) => ended_at + LAST_READS_TIME_MAX,
         }
     }
 

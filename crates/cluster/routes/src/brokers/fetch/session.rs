@@ -50,6 +50,7 @@ struct State {
     /// The broker has no fetch stream.
     is_declined: bool,
     silent_until: Option<Instant>,
+    answered_at: Option<Instant>,
     last_number: u64,
     sender: Option<Waker>,
     reads: BTreeMap<u64, Read>,
@@ -75,6 +76,7 @@ impl Session {
             closed: None,
             is_declined: false,
             silent_until: None,
+            answered_at: None,
             last_number: 0,
             sender: None,
             reads: BTreeMap::new(),
@@ -179,6 +181,11 @@ impl Session {
         self.state.lock().silent_until.is_some_and(|until| Instant::now() < until)
     }
 
+    /// When the broker last answered any reader.
+    pub(super) fn answered_at(&self) -> Option<Instant> {
+        self.state.lock().answered_at
+    }
+
     pub(crate) fn is_closed(&self) -> bool {
         self.state.lock().closed.is_some()
     }
@@ -216,7 +223,7 @@ impl Session {
 
     pub(super) fn receive(&self, answers: impl IntoIterator<Item = proto::StreamAnswer>) {
         self.change(|state| {
-            state.silent_until = None;
+            (state.silent_until, state.answered_at) = (None, Some(Instant::now()));
             for answer in answers {
                 if state.reads.contains_key(&answer.number) {
                     state.answer_read(answer);

@@ -117,7 +117,6 @@ impl Page {
         if self.is_done() {
             return Ok(());
         }
-        self.response.undecided_records += piece.scanned.undecided_count;
         if self.response.undecided_reason.is_empty() {
             self.response.undecided_reason =
                 piece.scanned.undecided_reason.take().unwrap_or_default();
@@ -177,6 +176,7 @@ impl Page {
             records: records.collect(),
             remaining,
             searched_offsets,
+            undecided_records: self.ranges.values().map(|it| it.undecided_count).sum(),
             ..self.response
         }
     }

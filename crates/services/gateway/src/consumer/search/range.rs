@@ -41,6 +41,8 @@ pub(super) struct Range {
     pub(super) frontier: Option<i64>,
     pub(super) found: Vec<Found>,
     pub(super) found_bytes: usize,
+    /// Those of a window count only once it is read to its end, because otherwise the next call reads them again.
+    pub(super) undecided_count: u64,
     /// The page's turn counter when this range was last read.
     pub(super) turn: u64,
 }
@@ -53,6 +55,7 @@ struct Window {
     found_bytes: usize,
     /// Of its first record.
     rank: Option<i64>,
+    undecided_count: u64,
     read_bytes: usize,
     time: Duration,
 }
@@ -86,6 +89,7 @@ impl Range {
             frontier: None,
             found: Vec::new(),
             found_bytes: 0,
+            undecided_count: 0,
             turn: 0,
         }
     }
@@ -150,6 +154,7 @@ impl Range {
         if !self.is_backward {
             self.frontier = ranks.map(|[_, last]| last).or(self.frontier);
             self.left.start = next.clamp(self.left.start, self.left.end);
+            self.undecided_count += scanned.undecided_count;
             return self.add(found.into_iter(), rank_max);
         }
         let start = self.next_start();
@@ -158,6 +163,7 @@ impl Range {
             .get_or_insert_with(|| Window { offsets: start..start, ..Window::default() });
         window.offsets.end = next;
         window.rank = window.rank.or_else(|| ranks.map(|[first, _]| first));
+        window.undecided_count += scanned.undecided_count;
         window.read_bytes += scanned.bytes;
         window.time += scanned.time;
         window.found_bytes += found.iter().map(|it| it.bytes).sum::<usize>();
@@ -180,6 +186,7 @@ impl Range {
         self.frontier =
             window.rank.or_else(|| window.found.front().map(|it| it.rank)).or(self.frontier);
         self.left.end = window.offsets.start.clamp(self.left.start, self.left.end);
+        self.undecided_count += window.undecided_count;
         self.add(window.found.into_iter().rev(), rank_max);
     }
 

@@ -161,6 +161,18 @@ fn limits() -> impl Strategy<Value = Limits> {
     )
 }
 
+#[test]
+fn an_undecided_record_counts_once_although_its_window_is_read_again() {
+    let terms = Terms { order: Order::NewestFirst, records_max: 10, bytes_max: 1000 };
+    let mut range = Range::new(0, Some(10), &terms);
+    range.take_bounds(0..10);
+    let scanned = |undecided_count| decode::Scanned { undecided_count, ..Default::default() };
+    range.take(Vec::new(), 4, &scanned(4), &terms, i64::MAX);
+    assert_eq!((range.searched_offsets(), range.undecided_count), (0, 0));
+    range.take(Vec::new(), 10, &scanned(6), &terms, i64::MAX);
+    assert_eq!((range.searched_offsets(), range.undecided_count), (10, 10));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(ProptestConfig::default().cases / 4))]
 

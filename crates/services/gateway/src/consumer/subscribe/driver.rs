@@ -162,7 +162,7 @@ impl Driver {
         };
         let (key, client) =
             (CoordinatorKey::Group(terms.group.as_str()), self.joining.client.clone());
-        let call = coordinators::Call { key, client, request, version };
+        let call = coordinators::Question { key, client, request, version };
         Ok(match ask_as(&self.shared, call, wait_max).await?.response {
             Response::ConsumerGroupHeartbeat(response) => Answer::ConsumerHeartbeat(response),
             Response::JoinGroup(response) => Answer::Join(response),

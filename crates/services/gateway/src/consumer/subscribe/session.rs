@@ -29,12 +29,12 @@ use super::slots::Slots;
 use crate::consumer::credit::Credit;
 use crate::consumer::fetch;
 use crate::consumer::reader::{Appetite, Reader, or_never};
-use crate::consumer::stream::unreadable;
 use crate::convert;
 use crate::convert::Name;
 use crate::drain::Draining;
 use crate::pace::Pace;
 use crate::shared::{Shared, stopping_error};
+use crate::streams::unreadable;
 use acknowledging::Patience;
 use committing::Revocation;
 use proto::subscribe_request::Message as Asked;
@@ -372,7 +372,7 @@ impl Session {
                 (self.membership.member, self.told_epoch) = (member, None);
                 self.revocation = None;
                 self.drop_partitions(|_| true);
-                let names = self.slots.clear();
+                let names = self.slots.remove(true);
                 self.tell(Told::Gone(proto::PartitionsGone { partitions: refs(names) }))
             }
             Change::Failed(error) => Err(error),

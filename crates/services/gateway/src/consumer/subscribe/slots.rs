@@ -10,7 +10,7 @@
 
 mod by_record;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_rpc::Error;
 use thalweg_types::Offset;
@@ -56,6 +56,8 @@ pub(super) struct Slots {
     slots: BTreeMap<Name, Slot>,
     /// The highest offset ever sent of each partition, even before a seek or in an earlier assignment. Late acknowledgements may reach it.
     furthest: BTreeMap<Name, i64>,
+    /// The topics of partitions that were taken from the client before it had acknowledged their records.
+    pub(super) abandoned: BTreeSet<String>,
     style: Style,
     /// An `ack` has covered the last record sent. A client whose `ack`s are one short can never do that.
     has_acked_all: bool,
@@ -140,12 +142,14 @@ impl Slots {
         self.slots.contains_key(name)
     }
 
-    pub(super) fn remove(&mut self, name: &Name) -> bool {
-        self.slots.remove(name).is_some()
-    }
-
-    pub(super) fn clear(&mut self) -> Vec<Name> {
-        std::mem::take(&mut self.slots).into_keys().collect()
+    /// Removes the partitions that are being revoked, or all of them, and returns their names.
+    pub(super) fn remove(&mut self, all: bool) -> Vec<Name> {
+        let removed = self.slots.extract_if(.., |_, slot| all || slot.is_revoking);
+        let note = |(name, slot): (Name, Slot)| {
+            self.abandoned.extend(slot.is_waiting().then(|| name.0.clone()));
+            name
+        };
+        removed.map(note).collect()
     }
 
     /// The partition's next offset, if it may be read.
@@ -424,7 +428,7 @@ mod tests {
         slots.sent(&name(0), Some(15), Offset(15));
         slots.seek(&name(0), 3);
         assert_eq!(slots.acknowledge(&name(0), 15), Ok(()));
-        slots.clear();
+        slots.remove(true);
         slots.place(&name(0), 4, false);
         assert_eq!(slots.acknowledge(&name(0), 15), Ok(()));
         assert_eq!(slots.to_commit(), BTreeMap::new());

@@ -1,6 +1,7 @@
 //! One member before a coordinator that the test leads: what it says and commits when things go wrong at a bad moment.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -17,19 +18,22 @@ use thalweg_metadata_core::config::Entry;
 use thalweg_metadata_core::{ConfigTarget, Image, Position, Record};
 use thalweg_metadata_feed::{Feed, Publisher};
 use thalweg_proto::admin::v1::ReplicaStatus;
+use thalweg_proto::stubs::Encoded;
+use thalweg_record::BatchBuilder;
 use thalweg_routes::maintenance::MaintenanceCall;
 use thalweg_routes::{
-    BrokerPort, BrokerStorage, ClientRef, CoordinatorKey, CoordinatorPort, FetchCall,
+    BrokerPort, BrokerStorage, ClientRef, CoordinatorKey, CoordinatorPort, FetchCall, Fetched,
     FetchedPartition, ListedOffset, MarkerAuthor, OffsetQuery, PartitionProducers, ProduceCall,
     Produced, ProducerFilter, RoutedBrokers,
 };
 use thalweg_rpc::{CallContext, Deadline};
 use thalweg_telemetry::Registry;
 use thalweg_types::{
-    Caller, ControllerEpoch, IsolationLevel, LeaderEpoch, LogIndex, Marker, NodeId, Offset,
-    PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName, TopicPartition, Uuid,
+    Caller, CompressionType, ControllerEpoch, ErrorCode, IsolationLevel, LeaderEpoch, LogIndex,
+    Marker, NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicId,
+    TopicName, TopicPartition, Uuid,
 };
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -53,6 +57,8 @@ struct Logs {
     ends: watch::Sender<BTreeMap<i32, i64>>,
     /// Partitions that were read from.
     read: watch::Sender<BTreeSet<i32>>,
+    /// The next fetch gets a record all the same, at offset 0.
+    has_record: AtomicBool,
 }
 
 #[async_trait]
@@ -60,7 +66,16 @@ impl BrokerPort for Logs {
     async fn fetch(&self, call: FetchCall) -> Result<Vec<FetchedPartition>, Error> {
         let partitions = call.partitions.iter().map(|asked| asked.partition.0);
         self.read.send_modify(|read| read.extend(partitions));
-        std::future::pending().await
+        if !self.has_record.swap(false, SeqCst) {
+            return std::future::pending().await;
+        }
+        let mut batch = BatchBuilder::new(CompressionType::None);
+        batch.push(Timestamp(0), None, None, &[]).unwrap();
+        let (batches, end) = (vec![batch.finish().unwrap().freeze()], Offset(1));
+        let log =
+            Fetched { batches, high_watermark: end, last_stable_offset: end, ..Fetched::NOTHING };
+        let (topic, partition) = (call.partitions[0].topic.clone(), call.partitions[0].partition);
+        Ok(vec![FetchedPartition { topic, partition, result: Ok(log), origin: None }])
     }
 
     async fn list_offset(
@@ -136,6 +151,8 @@ struct Group {
     /// Of the member; it rises when it joins.
     epoch: i32,
     is_thrown_out: bool,
+    /// Of the topic, once it has been created again.
+    next_topic_id: Option<TopicId>,
     /// The latest one that the member has shown to know.
     known_epoch: i32,
     committed: BTreeMap<i32, i64>,
@@ -165,7 +182,10 @@ impl Coordinator {
                 group.epoch += 1;
                 group.is_thrown_out = false;
                 let partitions = group.partitions.clone();
-                let all = AssignedTopicPartitions { topic_id: TOPIC_ID.0, partitions };
+                let all = AssignedTopicPartitions {
+                    topic_id: group.next_topic_id.unwrap_or(TOPIC_ID).0,
+                    partitions,
+                };
                 answer.assignment = Some(Assignment { topic_partitions: vec![all] });
             } else if group.is_thrown_out {
                 answer.error_code = ErrorCode::UnknownMemberId.code();
@@ -270,7 +290,8 @@ struct Client {
     requests: mpsc::Sender<Result<proto::SubscribeRequest, Status>>,
     messages: mpsc::Receiver<Result<Leased<Encoded<proto::SubscribeResponse>>, Status>>,
     subscribed: JoinHandle<Result<(), Error>>,
-    _alive: (Publisher, watch::Sender<bool>),
+    publisher: Publisher,
+    _stop: watch::Sender<bool>,
 }
 
 impl Client {
@@ -301,10 +322,10 @@ impl Client {
         let subscribed = tokio::spawn(async move {
             let deadline = Deadline::at(tokio::time::Instant::now() + 10 * PATIENCE);
             let context = CallContext::new(Arc::new(Caller::local()), deadline);
-            subscribe(shared, ReceiverStream::new(asked), context, Room::default(), &told).await
+            subscribe(shared, ReceiverStream::new(asked), context, Room::default(), told).await
         });
-        let alive = (publisher, stop);
-        let client = Self { logs, coordinator, requests, messages, subscribed, _alive: alive };
+        let client =
+            Self { logs, coordinator, requests, messages, subscribed, publisher, _stop: stop };
         let start = proto::SubscribeStart {
             group_id: "g".to_owned(),
             topics: vec!["orders".to_owned()],
@@ -381,6 +402,40 @@ async fn what_was_lost_is_not_committed_by_a_member_that_has_not_heard_of_it() {
         // A commit that fails so ends the stream, and the last thing a stream does is to commit.
         client.subscribed.await.unwrap().unwrap_err();
         assert_eq!(coordinator.0.borrow().commits.len(), commit_count);
+    }
+}
+
+#[tokio::test]
+async fn a_stream_that_owes_an_ack_for_a_deleted_topic_does_not_read_its_successor() {
+    for owes in [false, true] {
+        let group = group_with(&[0]);
+        let mut client = Client::subscribe(proto::OffsetReset::Earliest, group, &[(0, 0)]).await;
+        client.logs.has_record.store(owes, SeqCst);
+        assert_eq!(client.assigned().await, [(0, 0)]);
+        if owes {
+            let told = client.messages.recv().await.unwrap().unwrap().0.decode().unwrap().message;
+            assert!(matches!(told, Some(Told::Records(_))), "{told:?}");
+        }
+        let (topic_id, name) =
+            (TopicId(Uuid::from_bytes([6; 16])), TopicName::new("orders").unwrap());
+        let facts = vec![
+            Record::TopicDeleted { topic_id: TOPIC_ID },
+            Record::TopicCreated { topic_id, name },
+        ];
+        let position = Position { index: LogIndex(2), controller_epoch: ControllerEpoch(1) };
+        client.publisher.apply(position, facts);
+        client
+            .coordinator
+            .0
+            .send_modify(|it| (it.is_thrown_out, it.next_topic_id) = (true, Some(topic_id)));
+        if owes {
+            let reading = async { while client.messages.recv().await.is_some() {} };
+            timeout(PATIENCE, reading).await.expect("the stream ends");
+            let error = client.subscribed.await.unwrap().unwrap_err();
+            assert!(error.retriable && error.message.contains("created again"), "{error}");
+        } else {
+            assert_eq!(client.assigned().await, [(0, 0)]);
+        }
     }
 }
 

@@ -64,6 +64,7 @@ impl Client {
             let end = self.subscribe(&group).await;
             if let Err(End::Failed(status)) = &end
                 && status.code() != tonic::Code::ResourceExhausted
+                && !status.message().ends_with("was created again; subscribe again")
             {
                 let what = format!("a group has no one to ask, but it failed: {status}");
                 self.end(Err(End::Broke((Rule::NothingUnfounded, what))));

@@ -73,7 +73,7 @@ async fn run(seed: u64) -> Report {
     };
     let options = GatewayOptions {
         unsent_bytes_max: BUDGET_BYTES,
-        calls_bytes_max: CALLS_BYTES,
+        calls: thalweg_gateway::calls_budget(CALLS_BYTES),
         lag_interval: Duration::ZERO,
         ..Default::default()
     };

@@ -132,10 +132,7 @@ impl Session {
 
     /// Releases the partitions that are being revoked.
     fn give_up(&mut self, number: u64) -> Result<(), Error> {
-        let names = self.slots.revoking();
-        for name in &names {
-            self.slots.remove(name);
-        }
+        let names = self.slots.remove(false);
         self.revocation = None;
         self.drop_partitions(|name| names.binary_search(name).is_ok());
         // The send fails only if the membership has ended, which the driver reports separately.

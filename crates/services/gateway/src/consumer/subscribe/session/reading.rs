@@ -103,7 +103,13 @@ impl Session {
             let has_started_anew = self.detours.remove(&name).is_some();
             // The coordinator may have taken the old topic away before the reader has noticed.
             let earlier_id = self.topic_ids.insert(partition.topic.clone(), topic_id);
-            if has_started_anew || earlier_id.is_some_and(|id| id != topic_id) {
+            let is_other = earlier_id.is_some_and(|id| id != topic_id);
+            // Only a new stream is safe from the late acknowledgement of a record that had the same offset.
+            if is_other && self.slots.abandoned.contains(&name.0) {
+                let message = format!("topic {} was created again; subscribe again", name.0);
+                return Err(Error::new(ErrorCode::BrokerNotAvailable, message).not_applied());
+            }
+            if has_started_anew || is_other {
                 self.warn(format!(
                     "{partition}: the topic was deleted, with any records that were not read. \
                      Reading goes on at offset {offset} of the topic that has its name now"
