@@ -3,8 +3,10 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
+	"io"
 	"log"
 	"sync"
 	"time"
@@ -46,6 +48,7 @@ const (
 	startGroup, startTopics, startReset, startCredit       = 1, 2, 7, 10 // SubscribeStart
 	sendStart, sendCredit, sendAck, sendSeek               = 1, 2, 3, 6  // SubscribeRequest; FetchStreamRequest has the first
 	eventJoined, eventAssigned, eventRecords               = 1, 2, 5     // SubscribeResponse
+	readTopic, readRecords                                 = 1, 8        // ReadRequest and ReadResponse
 	chargedBytes                                           = 2           // SubscribeRecords
 )
 
@@ -132,6 +135,57 @@ func fetch() reader {
 			progress = newPass()
 		}
 		return progress.take(call(progress.positions()))
+	}
+}
+
+// Each pass is a new call on the same connection.
+func open(connection *grpc.ClientConn, method string, request message) (grpc.ClientStream, context.CancelFunc) {
+	call, cancel := context.WithCancel(context.Background())
+	opened := must(connection.NewStream(call, &grpc.StreamDesc{ServerStreams: true}, consumer+method, grpc.ForceCodec(codec{})))
+	check(opened.SendMsg(request))
+	check(opened.CloseSend())
+	return opened, cancel
+}
+
+func fetchBacklog() reader {
+	connection := connect()
+	return func() (total int) {
+		progress := newPass()
+		opened, cancel := open(connection, "FetchStream", message{}.with(sendStart, progress.positions()))
+		defer cancel()
+		for !progress.isOver() {
+			var response message
+			check(opened.RecvMsg(&response))
+			total += progress.take(response)
+		}
+		return total
+	}
+}
+
+// A response mixes partitions, so a pass is checked by its count of records and the last value of each response.
+func read() reader {
+	connection, expected := connect(), 0
+	for _, partition := range unary(consumer + "Fetch")(newPass().positions()).fields {
+		expected += int(partition.field(fetchedEnd).integer())
+	}
+	return func() (total int) {
+		opened, cancel := open(connection, "Read", message{}.with(readTopic, []byte(*topic)))
+		defer cancel()
+		for {
+			var response, last message
+			err := opened.RecvMsg(&response)
+			if err == io.EOF {
+				expect(total == expected, "records were skipped or repeated")
+				return total
+			}
+			check(err)
+			for number, record := range response.fields {
+				if number == readRecords {
+					total, last = total+1, record
+				}
+			}
+			expect(last == nil || bytes.Equal(last.field(recordValue), value), "a record has the wrong value")
+		}
 	}
 }
 

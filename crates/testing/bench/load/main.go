@@ -20,7 +20,7 @@ import (
 )
 
 var (
-	api         = flag.String("api", "kafka", "kafka, unary or stream")
+	api         = flag.String("api", "kafka", "kafka, unary or stream; for a backlog also read or fetch-stream")
 	address     = flag.String("address", "", "HOST:PORT of the server")
 	caFile      = flag.String("ca", "", "use TLS, and trust this PEM file")
 	topic       = flag.String("topic", "", "an existing topic")
@@ -54,9 +54,11 @@ func main() {
 		reader func() reader
 		follow follower
 	}{
-		"kafka":  {kafkaWriter, kafkaReader, kafkaFollow},
-		"unary":  {produce, fetch, fetchStream},
-		"stream": {produceStream, subscribe, fetchStream},
+		"kafka":        {kafkaWriter, kafkaReader, kafkaFollow},
+		"unary":        {produce, fetch, fetchStream},
+		"stream":       {produceStream, subscribe, fetchStream},
+		"read":         {reader: read},
+		"fetch-stream": {reader: fetchBacklog},
 	}[*api]
 	expect(isKnown, "unknown -api")
 	if *rate > 0 {

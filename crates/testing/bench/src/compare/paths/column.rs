@@ -191,6 +191,8 @@ impl<'a> Column<'a> {
             Path::Grpc => ("unary", edge.grpc),
             Path::GrpcTls => ("unary", edge.tls),
             Path::GrpcStream => ("stream", edge.grpc),
+            Path::Read => ("read", edge.grpc),
+            Path::FetchStream => ("fetch-stream", edge.grpc),
             Path::KafkaProtocol => ("kafka", edge.kafka),
             Path::Brokers => ("kafka", cluster.address()),
         };

@@ -11,6 +11,9 @@ pub(super) enum Path {
     Grpc,
     GrpcTls,
     GrpcStream,
+    /// These two only read.
+    Read,
+    FetchStream,
     KafkaProtocol,
     /// The only one that does not go through the edge.
     Brokers,
@@ -61,7 +64,7 @@ const LIVE: [Live; 8] = [
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Row(pub(super) Path, pub(super) Load);
 
-const DEFAULT: [Row; 14] = [
+const DEFAULT: [Row; 16] = [
     Row(Path::Brokers, Load::One),
     Row(Path::Brokers, Load::Callers),
     Row(Path::Brokers, Load::Bulk),
@@ -74,6 +77,8 @@ const DEFAULT: [Row; 14] = [
     Row(Path::Grpc, Load::Bulk),
     Row(Path::Grpc, Load::Backlog),
     Row(Path::GrpcTls, Load::Backlog),
+    Row(Path::Read, Load::Backlog),
+    Row(Path::FetchStream, Load::Backlog),
     Row(Path::KafkaProtocol, Load::Backlog),
     Row(Path::GrpcStream, Load::Backlog),
 ];
@@ -88,6 +93,8 @@ pub(super) fn select(texts: &[String]) -> Result<Vec<Row>, Error> {
     let loads = [Load::One, Load::Callers, Load::Bulk, Load::Backlog];
     let mut rows = loads.map(|load| paths.map(|path| Row(path, load))).concat();
     rows.insert(2 * paths.len(), Row(Path::Grpc, Load::RequestIds));
+    let last = rows.len() - 1;
+    rows.splice(last..last, [Path::Read, Path::FetchStream].map(|path| Row(path, Load::Backlog)));
     crate::compare::select(rows, texts)
 }
 
@@ -135,6 +142,8 @@ impl fmt::Display for Row {
             Path::GrpcTls => "gRPC with TLS",
             Path::GrpcStream if load == Load::Backlog => "Subscribe",
             Path::GrpcStream => "ProduceStream",
+            Path::Read => "Read",
+            Path::FetchStream => "FetchStream",
             Path::KafkaProtocol => "Kafka protocol",
             Path::Brokers => "brokers",
         };
