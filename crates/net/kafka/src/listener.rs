@@ -35,7 +35,7 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use socket2::{Domain, Protocol, Socket, Type};
-use thalweg_login::{LogLimit, Policy};
+use thalweg_login::{LogLimit, Policy, Room};
 use thalweg_panics::essential;
 use thalweg_tls::Acceptor as TlsAcceptor;
 use tokio::runtime::Builder;
@@ -83,6 +83,8 @@ pub struct ListenerOptions {
     pub connections_max: usize,
     /// The same, of one IP address.
     pub connections_per_ip_max: usize,
+    /// Memory for connections, and for the work on requests that name much. A connection that finds none is closed.
+    pub room: Room,
     /// How long a connection may make no progress: no complete request (or 64 KiB of one), no answer byte taken.
     pub idle_timeout: Duration,
     /// The same for a connection that holds memory which others wait for.
@@ -108,6 +110,7 @@ impl ListenerOptions {
             unsent_bytes_max: 256 * 1024 * 1024,
             connections_max: 16 * 1024,
             connections_per_ip_max: usize::MAX,
+            room: Room::default(),
             // Kafka's connections.max.idle.ms.
             idle_timeout: Duration::from_secs(600),
             stall_timeout: Duration::from_secs(5),

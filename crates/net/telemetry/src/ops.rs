@@ -26,6 +26,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use thalweg_login::Room;
 use thalweg_panics::{contained, essential, planted};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -68,6 +69,7 @@ struct Shared {
 }
 
 /// Listens on `address` (port 0: any free one). `routes` are served from the first request on, and must check their clients themselves.
+/// A connection that finds no `room` is closed.
 ///
 /// # Errors
 /// The address cannot be bound.
@@ -76,11 +78,12 @@ pub async fn serve(
     registry: Arc<Registry>,
     readiness: Readiness,
     security: Option<Security>,
+    room: Room,
     routes: Router,
 ) -> io::Result<OpsHandle> {
     let listener = TcpListener::bind(address).await?;
     let local_address = listener.local_addr()?;
-    let listener = Connections::new(listener, security.clone());
+    let listener = Connections::new(listener, security.clone(), room);
     let (mounted, keeps_alive) = (Arc::default(), Arc::new(AtomicBool::new(true)));
     let router = Router::new()
         .route("/metrics", get(metrics))

@@ -100,7 +100,8 @@ mod tests {
     /// `None`: refused.
     fn admit(options: Options, peer: &str, host: &str) -> Option<bool> {
         let connected = Caller::anonymous("http", Some(peer.parse().unwrap())).into();
-        let client = Client { connected, is_encrypted: options.has_tls, session: None };
+        let (is_encrypted, memory) = (options.has_tls, thalweg_login::Taken::default());
+        let client = Client { connected, is_encrypted, session: None, memory };
         needs_identity(options, &["own.example".to_owned()], &client, &headers(&[("host", host)]))
             .ok()
     }

@@ -84,7 +84,8 @@ mod tests {
     /// Whether the client must authenticate, or `None` if it is refused.
     fn admit(options: &Options, peer: &str, host: &str) -> Option<bool> {
         let connected = Caller::anonymous("http", Some(peer.parse().unwrap())).into();
-        let client = Client { connected, is_encrypted: options.has_tls, session: None };
+        let (is_encrypted, memory) = (options.has_tls, thalweg_login::Taken::default());
+        let client = Client { connected, is_encrypted, session: None, memory };
         let headers = HeaderMap::from_iter([(header::HOST, host.parse().unwrap())]);
         check_connection(options, &client, &headers).ok()?;
         Some(needs_identity(options, &client, &headers))

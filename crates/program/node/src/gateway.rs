@@ -19,7 +19,7 @@ use thalweg_gateway::{
     Advertised, GatewayHandle, GatewayOptions, KafkaBackend, KafkaOptions, KafkaParts, Metrics,
     Parts, ShareSessions, register_cluster_metrics, stream_limit,
 };
-use thalweg_kafka::listener::{Bound, ListenerHandle};
+use thalweg_kafka::listener::{Bound, ListenerHandle, ListenerOptions};
 use thalweg_metadata_core::{Endpoint, NodeRole, StaticConfigs};
 use thalweg_metadata_feed::{Feed, FeedOptions, controllers_through};
 use thalweg_routes::{
@@ -143,8 +143,9 @@ impl Composition for Gateway {
         http_api::open(&gateway, &feed, &machine, &operations);
         let console = console::start(settings, &gateway, &feed, &machine, &operations)?;
         // This comes last, because the edge sends HTTP clients only to a gateway whose Kafka port is open.
-        let kafka =
-            kafka.serve(kafka::options(&settings.gateway.kafka), backend, &feed, &machine)?;
+        let options = kafka::options(&settings.gateway.kafka);
+        let options = ListenerOptions { room: machine.room.clone(), ..options };
+        let kafka = kafka.serve(options, backend, &feed, &machine)?;
         Operations::started(&machine);
         let stop_delay = Duration::from_millis(settings.gateway.stop_delay_ms);
         let drain_time_max =
@@ -288,6 +289,7 @@ pub(super) async fn serve(
         }),
         connections_max: grpc.connections_max,
         connections_per_ip_max: grpc.connections_per_ip_max,
+        room: machine.room.clone(),
         calls_max: grpc.calls_max,
         streams: Some(stream_limit(grpc.streams_max)),
         request_bytes_max: grpc.request_bytes_max,
@@ -312,7 +314,7 @@ pub(super) async fn serve(
         server,
         unsent_bytes_max: grpc.unsent_bytes_max,
         fetched_bytes_max: Some(shares.fetched),
-        calls_bytes_max: shares.calls,
+        calls: machine.calls.clone(),
         lag_interval: Duration::from_millis(settings.gateway.group_lag_interval_ms),
         request_id_window_ms: settings.gateway.request_id_window_ms,
         faults: machine.faults.clone(),

@@ -1,5 +1,11 @@
 //! All memory of a gateway, added up. docs/internals/reading.md has the table, and says what is left out.
 
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Instant;
+
+use thalweg_login::{LogLimit, Memory, Room};
+use thalweg_rpc::unsent::Budget;
 use thalweg_settings::{Service, Settings};
 
 const MIB: usize = 1 << 20;
@@ -9,6 +15,9 @@ const PLENTY_BYTES: u64 = 16 << 30;
 
 /// One call on the widest topic fits into this.
 const CALLS_BYTES_MIN: usize = 16 * MIB;
+
+/// Of the process's share, for the first connections. Each listener leaves half to the others, so a full gateway still answers its probes.
+const FIRST_CONNECTIONS_BYTES: usize = 4 * MIB;
 
 /// In bytes. A share that this kind of node does not have is 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,8 +41,43 @@ pub(super) struct Shares {
     pub(super) fetched: usize,
     /// Records that are kept for the next fetch.
     pub(super) kept: usize,
-    /// Calls and their partitions.
+    /// Calls and their partitions, and connections.
     pub(super) calls: usize,
+}
+
+/// Counts connections, and the work on Kafka's requests, in the budget for calls. Each kind is a user of its own there.
+#[derive(Debug)]
+struct Listeners {
+    first: Budget,
+    calls: Budget,
+    logged: LogLimit,
+}
+
+/// The room of a gateway's listeners.
+pub(super) fn room(calls: &Budget) -> Room {
+    let first = Budget::new(FIRST_CONNECTIONS_BYTES);
+    Room::new(Listeners { first, calls: calls.clone(), logged: LogLimit::default() })
+}
+
+impl Memory for Listeners {
+    fn take(&self, what: &'static str, bytes: usize) -> Option<Arc<dyn Debug + Send + Sync>> {
+        let user = what.into();
+        for budget in [&self.first, &self.calls] {
+            let mut share = budget.share(&user);
+            if share.try_resize(bytes) {
+                return Some(Arc::new(share));
+            }
+        }
+        let suppressed = self.logged.admit(Instant::now())?;
+        tracing::warn!(
+            suppressed,
+            needed_kib = bytes >> 10,
+            budget_kib = self.calls.figures().bytes_max >> 10,
+            "closing a connection, because the memory for calls has no more room for {what}; give \
+             the gateway more memory, or add gateways"
+        );
+        None
+    }
 }
 
 impl Shares {
@@ -166,6 +210,37 @@ mod tests {
             assert!(bytes >= thalweg_rpc::REQUEST_BYTES_MAX);
         }
         assert!(shares.http_bodies / 5 * 4 >= 16 * MIB);
+    }
+
+    #[test]
+    fn connections_fill_the_budget_for_calls_and_leave_room_for_calls_and_probes() {
+        for (limit_mib, has_tls, count) in
+            [(256, false, 3_300), (1_024, false, 16_900), (1_024, true, 6_300)]
+        {
+            let calls = thalweg_gateway::calls_budget(gateway(limit_mib).calls);
+            let room = room(&calls);
+            let fill =
+                |what| Vec::from_iter(std::iter::from_fn(|| room.take_connection(what, has_tls)));
+            let first = fill("Kafka connections");
+            assert_eq!(first.len() / 100 * 100, count, "{limit_mib} MiB: {}", first.len());
+            let mut call = calls.share(&"a user".into());
+            assert!(call.free_bytes() > 4 * MIB && call.try_resize(call.free_bytes()));
+            let others = ["gRPC connections", "Kafka requests"].map(fill);
+            assert!(fill("HTTP connections").len() >= 4);
+            assert!(calls.figures().bytes <= calls.figures().bytes_max);
+            drop((first, call, others));
+            assert_eq!(calls.figures().bytes, 0);
+        }
+    }
+
+    #[test]
+    fn a_gibibyte_has_room_for_all_grpc_connections_with_a_stream_each() {
+        let calls = thalweg_gateway::calls_budget(gateway(1_024).calls);
+        let room = room(&calls);
+        let open: Option<Vec<_>> =
+            (0..10_000).map(|_| room.take_connection("gRPC connections", false)).collect();
+        assert!(open.is_some());
+        assert!(calls.share(&"a user".into()).try_resize(10_000 * (17 << 10)));
     }
 
     #[test]

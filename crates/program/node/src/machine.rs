@@ -13,9 +13,10 @@ use thalweg_controller_client::{NodeSession, Standing as NodeStanding};
 use thalweg_env::fs::{Ballast, Fs, RealFs};
 use thalweg_env::{ClusterClock, OsRandom, Random};
 use thalweg_kafka::faults::Faults;
-use thalweg_login::{Authenticator, Policy};
+use thalweg_login::{Authenticator, Policy, Room};
 use thalweg_metadata_core::CatchingUp;
 use thalweg_metadata_feed::Feed;
+use thalweg_rpc::unsent::Budget;
 use thalweg_settings::{Service, Settings};
 use thalweg_telemetry::{Readiness, Registry};
 use thalweg_tls::{Acceptor, Application, HandshakeThreads};
@@ -23,6 +24,7 @@ use thalweg_types::LogIndex;
 use tokio::sync::watch;
 
 use super::error::StartError;
+use super::gateway_memory::{self, Shares};
 use super::logins;
 
 /// How long a node for tests waits for the open calls of clients that a test has left behind.
@@ -55,6 +57,10 @@ pub(super) struct Machine {
     pub(super) authenticator: Authenticator,
     /// For the Kafka and gRPC listeners.
     pub(super) policy: Policy,
+    /// A gateway's memory for calls and connections.
+    pub(super) calls: Budget,
+    /// The way to it for listeners. It has no limit in a process without a gateway.
+    pub(super) room: Room,
     /// Decides who may see metrics. Empty until [`Self::know_users`].
     pub(super) watchers: Arc<OnceLock<(Feed, Authorizer)>>,
     /// The disk space that each log keeps for starting on a full disk.
@@ -88,7 +94,11 @@ impl Machine {
             None => None,
         };
         let has_ballast = service != Service::Standalone || settings.standalone.ballast;
+        let calls = thalweg_gateway::calls_budget(Shares::of(settings, service).calls);
+        let has_gateway = matches!(service, Service::Gateway | Service::Standalone);
         Ok(Self {
+            room: if has_gateway { gateway_memory::room(&calls) } else { Room::default() },
+            calls,
             ballast_bytes: if has_ballast { Ballast::USUAL_BYTES } else { 0 },
             faults: None,
             audit,

@@ -59,7 +59,8 @@ impl Operations {
         let (registry, readiness) = (Arc::clone(&machine.registry), machine.readiness.clone());
         let api = http_api::new(settings, machine);
         let routes = api.as_ref().map(HttpApi::router).unwrap_or_default();
-        let served = ops::serve(address, registry, readiness, security(settings, machine), routes);
+        let (security, room) = (security(settings, machine), machine.room.clone());
+        let served = ops::serve(address, registry, readiness, security, room, routes);
         let handle =
             served.await.map_err(|source| StartError::Listen { what: "HTTP", address, source })?;
         let watch = tokio::spawn(essential(

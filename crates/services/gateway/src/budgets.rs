@@ -19,9 +19,6 @@ pub(crate) const ACQUISITION_BYTES_MAX: usize = 1 << 20;
 const CALL_BYTES: usize = 16 << 10;
 const PARTITION_BYTES: usize = 1 << 10;
 
-/// One user leaves only this part of the memory for calls to others, because without authentication all clients are one user.
-const CALLS_LEFT_PARTS: usize = 16;
-
 #[derive(Debug)]
 pub(crate) struct Budgets {
     pub(crate) unsent: Budget,
@@ -40,7 +37,7 @@ impl Budgets {
         Self {
             unsent: Budget::new(options.unsent_bytes_max),
             read_ahead: Budget::new(fetched_bytes_max),
-            calls: Budget::leaving(CALLS_LEFT_PARTS, options.calls_bytes_max),
+            calls: options.calls.clone(),
             slow_fetches: Arc::new(Semaphore::new(SLOW_FETCHES_MAX)),
             acquisitions: Semaphore::new(fetched_bytes_max.max(ACQUISITION_BYTES_MAX)),
         }
@@ -65,8 +62,8 @@ impl Budgets {
         }
         let message = format!(
             "the gateway is busy: its memory for calls and their partitions ({} KiB) has no room \
-             for this call's {} KiB; close other streams, read fewer partitions in each, or give \
-             the gateway more memory",
+             for this call's {} KiB; close other streams or connections, read fewer partitions in \
+             each, or give the gateway more memory",
             self.calls.figures().bytes_max >> 10,
             bytes >> 10,
         );
@@ -79,7 +76,10 @@ mod tests {
     use super::*;
 
     fn budgets(calls_bytes_max: usize) -> Budgets {
-        Budgets::new(&GatewayOptions { calls_bytes_max, ..GatewayOptions::default() })
+        Budgets::new(&GatewayOptions {
+            calls: crate::calls_budget(calls_bytes_max),
+            ..GatewayOptions::default()
+        })
     }
 
     #[test]

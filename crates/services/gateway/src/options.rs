@@ -5,6 +5,10 @@ use std::time::Duration;
 use thalweg_kafka::faults::Faults;
 use thalweg_metadata_core::Endpoint;
 use thalweg_rpc::ServerOptions;
+use thalweg_rpc::unsent::Budget;
+
+/// One user leaves only this part of the memory for calls to others, because without authentication all clients are one user.
+const CALLS_LEFT_PARTS: usize = 16;
 
 /// The default time from a request to its id's expiry.
 pub(crate) const REQUEST_ID_WINDOW_MS: i64 = 300_000;
@@ -20,7 +24,7 @@ pub struct GatewayOptions {
     /// Memory for records that were read ahead, and as much for those on their way to a queue's workers. `None`: half of the above.
     pub fetched_bytes_max: Option<usize>,
     /// Memory for calls and their partitions.
-    pub calls_bytes_max: usize,
+    pub calls: Budget,
     /// How often the lag of groups is looked up for the metrics; zero: never.
     pub lag_interval: Duration,
     /// How long the brokers remember a request id.
@@ -36,10 +40,15 @@ impl Default for GatewayOptions {
             leader_wait_max: Duration::from_secs(60),
             unsent_bytes_max: 256 << 20,
             fetched_bytes_max: None,
-            calls_bytes_max: 1 << 30,
+            calls: calls_budget(1 << 30),
             lag_interval: Duration::from_secs(30),
             request_id_window_ms: REQUEST_ID_WINDOW_MS,
             faults: None,
         }
     }
+}
+
+/// The budget for calls and their partitions. A node counts its connections in it too.
+pub fn calls_budget(bytes_max: usize) -> Budget {
+    Budget::leaving(CALLS_LEFT_PARTS, bytes_max)
 }

@@ -146,6 +146,10 @@ pub(super) async fn serve(
     mut stopped: watch::Receiver<bool>,
 ) {
     let Accepted { entrance, wire, peer, number, mut place } = accepted;
+    let has_tls = entrance.tls.is_some();
+    let Some(_memory) = shared.options.room.take_connection("Kafka connections", has_tls) else {
+        return shared.counters.refused();
+    };
     let wire = match wire.register() {
         Ok(wire) => wire,
         Err(error) => {
@@ -414,6 +418,12 @@ impl Connection {
         if matches!(parsed.question.key, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) {
             return self.start_sasl(parsed.question, parsed.request, wakers);
         }
+        let room = &self.shared.options.room;
+        let Some(share) = share.with_work(room, &parsed.request, request_bytes) else {
+            // Not every request has an error that says "later", but every client connects again.
+            self.is_reading = false;
+            return;
+        };
         let (question, answer) = self.answer_to(parsed, request_bytes, received_at);
         self.add_slot(question, answer, request_bytes, share, wakers);
     }

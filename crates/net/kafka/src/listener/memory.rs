@@ -15,7 +15,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use thalweg_login::{Room, Taken};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::messages::Request;
 
 /// Requests up to here, and with them nearly all but large produce requests, cost no accounting.
 pub(super) const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
@@ -25,6 +28,15 @@ const FIRST_BYTES: usize = 64 * 1024;
 
 /// Requests up to here get their whole share at once while memory is plenty.
 const WHOLE_BYTES_MAX: usize = 1024 * 1024;
+
+/// In a gateway, each partition of a fetch that waits was measured at 570 bytes. On the wire it has only 16 to 33.
+const PARTITION_BYTES: usize = 640;
+
+/// The decoder lets a large request become seven times its size.
+const DECODED_FACTOR: usize = 8;
+
+/// So much work on a request is counted with its connection.
+const UNCOUNTED_WORK_BYTES: usize = 8 * 1024;
 
 #[derive(Debug)]
 pub(super) struct RequestMemory {
@@ -41,6 +53,7 @@ pub(super) struct Share {
     /// None when it holds nothing of the budget.
     counted: Option<OwnedSemaphorePermit>,
     overdraft: Option<OwnedSemaphorePermit>,
+    _work: Taken,
 }
 
 /// What a wait for memory ended with.
@@ -108,7 +121,7 @@ impl RequestMemory {
             overdraft = Arc::clone(&self.overdraft).acquire_owned() => {
                 // Good for the whole request, however long.
                 let overdraft = Some(overdraft.expect("never closed"));
-                Granted(Share { bytes: usize::MAX, counted: None, overdraft })
+                Granted(Share { bytes: usize::MAX, overdraft, ..Share::default() })
             }
         }
     }
@@ -117,6 +130,30 @@ impl RequestMemory {
 impl Share {
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Adds what the request takes besides its frame until it is answered. `None` if there is no room for that.
+    pub(super) fn with_work(
+        self,
+        room: &Room,
+        request: &Request,
+        frame_bytes: usize,
+    ) -> Option<Self> {
+        let bytes = match request {
+            Request::Fetch(fetch) => {
+                fetch.topics.iter().map(|it| (1 + it.partitions.len()) * PARTITION_BYTES).sum()
+            }
+            Request::Produce(produce) => produce
+                .topic_data
+                .iter()
+                .map(|it| (1 + it.partition_data.len()) * PARTITION_BYTES)
+                .sum(),
+            _ => DECODED_FACTOR * frame_bytes,
+        };
+        if bytes <= UNCOUNTED_WORK_BYTES {
+            return Some(self);
+        }
+        Some(Self { _work: room.take("Kafka requests", bytes)?, ..self })
     }
 
     pub(super) fn add(&mut self, granted: Granted) {
@@ -133,7 +170,7 @@ impl Share {
 
 impl Granted {
     fn counted(bytes: usize, permit: OwnedSemaphorePermit) -> Self {
-        Self(Share { bytes, counted: Some(permit), overdraft: None })
+        Self(Share { bytes, counted: Some(permit), ..Share::default() })
     }
 }
 

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use thalweg_kafka::listener::{Bound, ListenerHandle, ListenerOptions};
-use thalweg_kafka::messages::fetch::{FetchableTopicResponse, PartitionData};
+use thalweg_kafka::messages::fetch::{FetchTopic, FetchableTopicResponse, PartitionData};
 use thalweg_kafka::messages::produce::{PartitionProduceData, TopicProduceData};
 use thalweg_kafka::messages::{
     ApiVersionsRequest, ApiVersionsResponse, FetchRequest, FetchResponse, FindCoordinatorRequest,
@@ -22,6 +22,7 @@ use thalweg_kafka::messages::{
 use thalweg_kafka::{
     ApiKey, ApiTable, Backend, KafkaString, Message, Reader, Reply, Request, RequestContext, Writer,
 };
+use thalweg_login::{Memory, Room};
 use thalweg_types::Caller;
 use tokio::sync::Semaphore;
 
@@ -823,6 +824,48 @@ fn connections_beyond_the_limit_are_closed_at_once() {
         served.handle.counters().snapshot().connections_open == 1
     });
     served.assert_serves();
+}
+
+/// One permit for each KiB.
+#[derive(Debug)]
+struct Kibibytes(Arc<Semaphore>);
+
+impl Memory for Kibibytes {
+    fn take(
+        &self,
+        _: &'static str,
+        bytes: usize,
+    ) -> Option<Arc<dyn std::fmt::Debug + Send + Sync>> {
+        let count = u32::try_from(bytes >> 10).ok()?;
+        Some(Arc::new(Arc::clone(&self.0).try_acquire_many_owned(count).ok()?))
+    }
+}
+
+#[test]
+fn connections_and_the_partitions_of_waiting_fetches_take_room_and_are_closed_without_it() {
+    // For two connections, and 160 times 640 bytes.
+    let free = Arc::new(Semaphore::new(2 * 24 + 100));
+    let served = serve(|options| options.room = Room::new(Kibibytes(Arc::clone(&free))));
+    let topics =
+        vec![FetchTopic { partitions: vec![Default::default(); 159], ..Default::default() }];
+    let wide = frame(
+        FetchRequest { max_wait_ms: 1000, max_bytes: 10, topics, ..Default::default() },
+        12,
+        1,
+    );
+    let (mut first, mut second) = (served.connect(), served.connect());
+    first.write_all(&wide).expect("writes");
+    served.wait_until("all is taken", |_| free.available_permits() == 0);
+    assert_closed(&mut served.connect());
+
+    second.write_all(&metadata(1)).expect("writes");
+    answer::<MetadataResponse>(&mut second, 9, 1);
+    second.write_all(&wide).expect("writes");
+    assert_closed(&mut second);
+
+    served.echo.release(1);
+    answer::<FetchResponse>(&mut first, 12, 1);
+    served.wait_until("only one connection is counted", |_| free.available_permits() == 124);
 }
 
 #[test]

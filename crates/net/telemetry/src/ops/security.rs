@@ -9,7 +9,7 @@ use axum::extract::connect_info::Connected;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::serve::{IncomingStream, Listener};
-use thalweg_login::{Failure, HttpSession, Policy};
+use thalweg_login::{Failure, HttpSession, Policy, Room, Taken};
 use thalweg_tls::Acceptor;
 use thalweg_types::{Caller, Proof};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, copy, duplex, sink, split};
@@ -52,6 +52,8 @@ pub struct Client {
     pub is_encrypted: bool,
     /// `None` on a listener without [`Security`].
     pub session: Option<Arc<HttpSession>>,
+    /// axum keeps one client for as long as the connection.
+    pub memory: Taken,
 }
 
 /// Why a client may not see metrics.
@@ -69,6 +71,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
 pub(super) struct Connections {
     socket: TcpListener,
     security: Option<Security>,
+    room: Room,
     opening: JoinSet<Option<(Box<dyn Io>, Client)>>,
 }
 
@@ -100,7 +103,12 @@ impl Security {
         }
     }
 
-    async fn open(self, mut socket: TcpStream, peer: SocketAddr) -> Option<(Box<dyn Io>, Client)> {
+    async fn open(
+        self,
+        mut socket: TcpStream,
+        peer: SocketAddr,
+        memory: Taken,
+    ) -> Option<(Box<dyn Io>, Client)> {
         let peer = self.policy.client_address(&mut socket, peer).await?;
         let stranger = self.policy.admit(Some(peer)).ok()?;
         let session = Arc::new(HttpSession::new(&self.policy, stranger));
@@ -126,7 +134,7 @@ impl Security {
             }
         });
         let (connected, session) = (Arc::new(connected), Some(session));
-        Some((Box::new(served), Client { connected, is_encrypted: tls.is_some(), session }))
+        Some((Box::new(served), Client { connected, is_encrypted: tls.is_some(), session, memory }))
     }
 }
 
@@ -163,8 +171,8 @@ fn is_loopback(peer: SocketAddr) -> bool {
 }
 
 impl Connections {
-    pub(super) fn new(socket: TcpListener, security: Option<Security>) -> Self {
-        Self { socket, security, opening: JoinSet::new() }
+    pub(super) fn new(socket: TcpListener, security: Option<Security>, room: Room) -> Self {
+        Self { socket, security, room, opening: JoinSet::new() }
     }
 }
 
@@ -176,14 +184,18 @@ impl Listener for Connections {
         loop {
             tokio::select! {
                 (socket, peer) = Listener::accept(&mut self.socket) => {
+                    let has_tls = self.security.as_ref().is_some_and(|it| it.tls.is_some());
+                    let Some(memory) = self.room.take_connection("HTTP connections", has_tls) else {
+                        continue;
+                    };
                     // An event must not wait for the acknowledgement of the one before. A socket that refuses is closed already.
                     let _ = socket.set_nodelay(true);
                     // Otherwise the kernel would keep megabytes for each slow reader, which no budget counts.
                     #[cfg(target_os = "linux")]
                     let _ = socket2::SockRef::from(&socket).set_tcp_notsent_lowat(128 << 10);
                     match self.security.clone() {
-                        Some(security) => drop(self.opening.spawn(security.open(socket, peer))),
-                        None => return (Box::new(socket), Client::plain(peer)),
+                        Some(it) => drop(self.opening.spawn(it.open(socket, peer, memory))),
+                        None => return (Box::new(socket), Client::plain(peer, memory)),
                     }
                 }
                 Some(opened) = self.opening.join_next() => {
@@ -196,14 +208,14 @@ impl Listener for Connections {
     }
 
     fn local_addr(&self) -> std::io::Result<Client> {
-        self.socket.local_addr().map(Client::plain)
+        self.socket.local_addr().map(|address| Client::plain(address, Taken::default()))
     }
 }
 
 impl Client {
-    fn plain(peer: SocketAddr) -> Self {
+    fn plain(peer: SocketAddr, memory: Taken) -> Self {
         let connected = Arc::new(Caller::anonymous(NAME, Some(peer)));
-        Self { connected, is_encrypted: false, session: None }
+        Self { connected, is_encrypted: false, session: None, memory }
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use prometheus_client::metrics::counter::Counter;
+use thalweg_login::{Memory, Room};
 use thalweg_telemetry::{Readiness, Registry, ops};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -32,9 +33,16 @@ async fn metrics_show_counters_with_our_prefix_and_the_process_with_the_common_o
         registry.register("broker_batches_in", "Batches", counter.clone());
         counter
     });
-    let ops = ops::serve(loopback(), registry, Readiness::new(), None, axum::Router::new())
-        .await
-        .unwrap();
+    let ops = ops::serve(
+        loopback(),
+        registry,
+        Readiness::new(),
+        None,
+        Room::default(),
+        axum::Router::new(),
+    )
+    .await
+    .unwrap();
     batches.inc_by(3);
 
     let (status, body) = get(ops.local_address(), "/metrics").await;
@@ -60,10 +68,16 @@ async fn readiness_names_each_condition_and_the_reason_it_does_not_hold() {
     readiness.check("logs", move || {
         if seen.load(Ordering::SeqCst) { Ok(()) } else { Err("3 of 9 open".to_owned()) }
     });
-    let ops =
-        ops::serve(loopback(), Arc::new(Registry::new()), readiness, None, axum::Router::new())
-            .await
-            .unwrap();
+    let ops = ops::serve(
+        loopback(),
+        Arc::new(Registry::new()),
+        readiness,
+        None,
+        Room::default(),
+        axum::Router::new(),
+    )
+    .await
+    .unwrap();
 
     let (status, body) = get(ops.local_address(), "/readyz").await;
     assert_eq!(status, "HTTP/1.1 503 Service Unavailable");
@@ -82,6 +96,7 @@ async fn health_answers_until_shutdown_and_the_port_is_free_afterwards() {
         Arc::new(Registry::new()),
         Readiness::new(),
         None,
+        Room::default(),
         axum::Router::new(),
     )
     .await
@@ -104,6 +119,7 @@ async fn a_taken_port_is_an_error() {
         Arc::new(Registry::new()),
         Readiness::new(),
         None,
+        Room::default(),
         axum::Router::new(),
     )
     .await
@@ -113,8 +129,37 @@ async fn a_taken_port_is_an_error() {
         Arc::new(Registry::new()),
         Readiness::new(),
         None,
+        Room::default(),
         axum::Router::new(),
     )
     .await;
     assert!(second.is_err());
+}
+
+/// Has room for one connection.
+#[derive(Debug)]
+struct OnePlace(Arc<tokio::sync::Semaphore>);
+
+impl Memory for OnePlace {
+    fn take(&self, _: &'static str, _: usize) -> Option<Arc<dyn std::fmt::Debug + Send + Sync>> {
+        Some(Arc::new(Arc::clone(&self.0).try_acquire_owned().ok()?))
+    }
+}
+
+#[tokio::test]
+async fn a_connection_holds_its_memory_while_it_is_open_and_one_without_any_is_closed() {
+    let places = Arc::new(tokio::sync::Semaphore::new(1));
+    let (registry, room) = (Arc::new(Registry::new()), Room::new(OnePlace(Arc::clone(&places))));
+    let ops = ops::serve(loopback(), registry, Readiness::new(), None, room, axum::Router::new());
+    let ops = ops.await.unwrap();
+    let mut first = TcpStream::connect(ops.local_address()).await.unwrap();
+    first.write_all(b"GET /healthz HTTP/1.1\r\nHost: ops\r\n\r\n").await.unwrap();
+    assert_eq!(first.read_u8().await.unwrap(), b'H');
+
+    let mut second = TcpStream::connect(ops.local_address()).await.unwrap();
+    assert_eq!(second.read(&mut [0]).await.unwrap(), 0);
+
+    drop(first);
+    drop(places.acquire().await);
+    assert_eq!(get(ops.local_address(), "/healthz").await.0, "HTTP/1.1 200 OK");
 }

@@ -22,7 +22,6 @@ use thalweg_metadata_core::access::QuotaKind::ProducerBytes;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_rpc::{CallContext, Error, Requests};
 use thalweg_types::ErrorCode;
-use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
@@ -35,7 +34,7 @@ use super::token::{Ahead, Token};
 use crate::faults::{self, Failure, Injector};
 use crate::room::Room;
 use crate::shared::{Shared, stopping_error};
-use crate::streams::{Leased, responses_of};
+use crate::streams::{self, Messages};
 use crate::throttle;
 use proto::produce_stream_response::Result as Answer;
 
@@ -51,11 +50,11 @@ const ANSWERS_WAITING_MAX: usize = 64;
 /// How often a stream without unanswered requests looks whether other streams have left room in a leader's buffer.
 const ROOM_PAUSE: Duration = Duration::from_millis(20);
 
-/// A stream counts like a reader of so many partitions, because its client's window is in memory too.
-const COUNTED_PARTITIONS: usize = 8;
+/// A stream counts like a reader of so many partitions: 24 KiB, and the first window of 64 KiB, which its client may fill at any time.
+const COUNTED_PARTITIONS: usize = 72;
 
 type Delivering<'a> = BoxFuture<'a, Result<proto::ProduceResponse, Error>>;
-type Answers = mpsc::Sender<Result<Leased<proto::ProduceStreamResponse>, Status>>;
+type Answers = Messages<proto::ProduceStreamResponse>;
 
 /// The answers to a stream of requests. The work goes on in a task of its own until the client is gone, the deadline has passed, or
 /// everything has been answered.
@@ -67,8 +66,7 @@ pub(super) fn answers(
     room: Room,
     injector: Option<Arc<Injector>>,
 ) -> BoxStream<'static, Result<proto::ProduceStreamResponse, Status>> {
-    let (answers, stream) = mpsc::channel(ANSWERS_WAITING_MAX);
-    let task = tokio::spawn(async move {
+    streams::spawn(ANSWERS_WAITING_MAX, async move |answers| {
         let has_waited = AtomicBool::new(false);
         let pipeline = Pipeline {
             shared: &shared,
@@ -87,16 +85,10 @@ pub(super) fn answers(
         };
         tokio::select! {
             biased;
-            () = answers.closed() => {}
-            result = pipeline.run(in_turn(requests, &room), &answers) => {
-                if let Err(error) = result {
-                    // The send fails only if the client has disconnected.
-                    let _ = answers.send(Err(error.into())).await;
-                }
-            }
+            () = answers.closed() => Ok(()),
+            result = pipeline.run(in_turn(requests, &room), &answers) => result,
         }
-    });
-    responses_of(task, stream)
+    })
 }
 
 /// The requests, each read only once the client owes no time. So a throttled stream holds no memory for half a request.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::stream;
-use thalweg_gateway::GatewayOptions;
+use thalweg_gateway::{GatewayOptions, calls_budget};
 use thalweg_proto::consumer::v1 as consumer;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
@@ -32,7 +32,7 @@ async fn a_call_that_does_not_fit_is_refused_until_another_has_ended() {
     let rig = Rig::start(&[("wide", 25), ("narrow", 1)]).await;
     let nodes = &rig.nodes;
     // One user has room for one call on each topic.
-    let options = GatewayOptions { calls_bytes_max: 64 << 10, ..Default::default() };
+    let options = GatewayOptions { calls: calls_budget(64 << 10), ..Default::default() };
     let (feed, routed) = (nodes.feed.clone(), Arc::clone(&nodes.direct));
     let (_gateway, channel, _) =
         gateway(nodes, feed, routed, Arc::new(NoCoordinators), options).await;

@@ -1,16 +1,23 @@
 //! A gateway with its defaults under a container's limit, and all that takes its memory at once.
 
+use std::io::Write as _;
+use std::net::{SocketAddr, TcpStream};
+use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use crc_fast::{CrcAlgorithm, checksum};
 use prost::encoding::encode_varint;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use thalweg_kafka::messages::FetchRequest;
+use thalweg_kafka::messages::fetch::FetchPartition;
 use thalweg_proto::admin::v1 as a;
 use thalweg_proto::consumer::v1 as c;
 use thalweg_proto::producer::v1 as p;
 use thalweg_proto::producer::v1::produce_stream_response::Result as Outcome;
+use thalweg_testkit::cluster::get;
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{Cluster, Operator as _, Shape, skip, wait_until};
+use thalweg_testkit::{Cluster, Operator as _, Shape, http2, skip, wait_until};
 
 use super::MIB;
 use super::backlog::Backlog;
@@ -18,6 +25,8 @@ use super::calls::{Call, Client, End, LARGE_WINDOW, SMALL_WINDOW, framed};
 use super::gateway::{Gateway, wait_until_steady};
 use super::readers::{Readers, Way};
 use crate::cost::memory_limit::ControlGroup;
+use crate::hostile::wire::frame;
+use crate::hostile::words::{FETCH, fetch_request};
 
 const GATEWAY: Party = Party::Gateway(1);
 
@@ -36,6 +45,12 @@ const STALLED_READERS: usize = 500;
 const SHORT_CURSORS: usize = 600;
 const WRITERS: usize = 200;
 const REQUESTS: u64 = 5;
+
+/// Of each protocol. Uncounted, they would take more than 256 MiB together.
+const CONNECTIONS: usize = 6_000;
+
+/// The two tests share the limit on open files.
+static CROWD: Mutex<()> = Mutex::new(());
 
 #[test]
 #[ignore = "needs root and the optimised server; `make soak` runs it"]
@@ -123,11 +138,62 @@ fn survive(limit_bytes: usize) {
     for call in &mut idle {
         assert_eq!(call.unread_bytes().err(), None, "an idle stream has ended");
     }
-    drop((writers, stalled, idle));
+    drop(idle);
+
+    // Connections get the streams' memory, and then Kafka's fetches do. Uncounted, these alone would exceed the limit.
+    for wide_fetches in [0, limit_bytes / (4 * MIB)] {
+        wait_until("half of the memory for calls is free", || {
+            let figures = gateway.figures();
+            figures.calls_bytes < figures.calls_bytes_max / 2
+        });
+        crowd(&cluster, &gateway, wide_fetches, report);
+        assert!(gateway.resident_bytes_peak() < limit_bytes);
+    }
+    assert!(cluster.whole_log(GATEWAY).contains("no more room for Kafka requests"));
+
+    drop((writers, stalled, whole, client));
     gateway.wait_until_nothing_is_held();
     wait_until("no call is counted", || gateway.figures().calls_bytes == 0);
     Readers::new(&gateway, LARGE_WINDOW, Way::Read, LARGE).read_all("afterwards");
     assert!(cluster.is_running(GATEWAY), "{}", cluster.log(GATEWAY));
+}
+
+/// Opens connections of every protocol, and closes them again.
+fn crowd(cluster: &Cluster, gateway: &Gateway, wide_fetches: usize, report: impl Fn(&str)) {
+    let _alone = CROWD.lock().unwrap_or_else(PoisonError::into_inner);
+    let files = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).unwrap();
+    let (kafka, grpc) = (cluster.kafka_itself(GATEWAY), cluster.listener_itself(GATEWAY, "grpc"));
+    let preface = [http2::PREFACE, &http2::frame(http2::SETTINGS, 0, 0, &[])].concat();
+    let _others = [
+        connect(kafka, wide_fetches, &waiting_fetch("wide", WIDE_PARTITIONS)),
+        connect(kafka, CONNECTIONS, &waiting_fetch("quiet", 1)),
+        connect(grpc, CONNECTIONS, &preface),
+    ];
+    // This also shows that the HTTP listener still answers.
+    report(&format!("{wide_fetches} wide fetches, and Kafka and gRPC connections"));
+    let http = connect(gateway.http, CONNECTIONS, b"GET /healthz HTTP/1.1\r\nhost: test\r\n\r\n");
+    wait_until_steady("the gateway takes no more", || gateway.resident_bytes_peak() / MIB);
+    drop(http);
+    wait_until("HTTP is served again", || get(gateway.http, "/healthz").is_ok());
+}
+
+fn connect(address: SocketAddr, count: usize, first_bytes: &[u8]) -> Vec<TcpStream> {
+    let open = |_| {
+        let mut socket = TcpStream::connect(address).unwrap();
+        // The gateway may have closed it.
+        socket.write_all(first_bytes).ok();
+        socket
+    };
+    (0..count).map(open).collect()
+}
+
+fn waiting_fetch(topic: &str, partition_count: usize) -> Vec<u8> {
+    let mut request = FetchRequest { max_wait_ms: 600_000, ..fetch_request(topic, 0) };
+    let first = request.topics[0].partitions.remove(0);
+    let like_first = |partition| FetchPartition { partition, ..first.clone() };
+    request.topics[0].partitions.extend((0..).take(partition_count).map(like_first));
+    frame(request, FETCH)
 }
 
 fn follow(client: &mut Client, topic: &str, cursor: &str) -> Call {
