@@ -32,6 +32,7 @@
 
 mod admin;
 mod budgets;
+mod call;
 mod cluster_metrics;
 mod consumer;
 mod convert;
@@ -69,7 +70,7 @@ mod turns;
 pub use cluster_metrics::register_cluster_metrics;
 pub use kafka::{Advertised, KafkaBackend, KafkaOptions, KafkaParts};
 pub use metrics::Metrics;
-pub use options::GatewayOptions;
+pub use options::{GatewayOptions, calls_budget};
 pub use service::{Gateway, GatewayHandle, StartError, stream_limit};
 pub use shared::Parts;
 pub use thalweg_share::Sessions as ShareSessions;

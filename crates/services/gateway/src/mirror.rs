@@ -16,7 +16,8 @@ use thalweg_types::access::Operation::{Delete, Describe};
 use tonic::Response;
 
 use crate::admin::{audited, methods};
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 use crate::rights::keep_visible;
 use crate::shared::Shared;
 

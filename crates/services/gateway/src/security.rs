@@ -20,7 +20,8 @@ use thalweg_types::ErrorCode;
 use tonic::{Request, Response, Status};
 
 use crate::admin::methods;
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 use crate::shared::Shared;
 
 /// ACLs or members in one call.

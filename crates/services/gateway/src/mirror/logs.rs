@@ -14,7 +14,8 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use super::ITEMS_MAX;
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 
 /// A leader answers from memory. One that is frozen must not hold up the partitions of the others.
 const DESCRIBE_TIME_MAX: Duration = Duration::from_secs(3);

@@ -11,7 +11,8 @@ use thalweg_types::IsolationLevel::ReadUncommitted;
 use thalweg_types::{ErrorCode, Offset, PartitionIndex, Timestamp};
 
 use super::wire;
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 use crate::decode::{Form, Hidden, decode};
 use crate::shared::Shared;
 use crate::short_reads;

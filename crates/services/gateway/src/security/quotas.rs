@@ -4,7 +4,8 @@ use thalweg_metadata_core::access::{QuotaEntity, QuotaKind, SecurityChange, Secu
 use thalweg_proto::security::v1 as proto;
 use thalweg_rpc::Error;
 
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 
 pub(super) async fn describe(
     call: &Call,

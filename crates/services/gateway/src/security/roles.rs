@@ -7,7 +7,8 @@ use thalweg_proto::security::v1 as proto;
 use thalweg_rpc::Error;
 
 use super::{CHANGES_MAX, wire};
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 
 pub(super) async fn list(
     call: &Call,

@@ -12,7 +12,8 @@ use thalweg_types::access::Operation;
 use thalweg_types::{Caller, Identity};
 
 use super::{CHANGES_MAX, alter, wire};
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 
 const GROUPS_MAX: usize = 100;
 

@@ -11,7 +11,8 @@ use thalweg_rpc::Error;
 use thalweg_types::{Caller, ErrorCode, Identity, Proof, SCRAM_ITERATIONS, ScramMechanism};
 
 use super::{alter_one, wire};
-use crate::convert::{self, Call};
+use crate::call::Call;
+use crate::convert;
 
 const PASSWORD_BYTES_MAX: usize = 1024;
 
