@@ -127,13 +127,20 @@ impl Link {
     ) -> Result<Partitions, Failure> {
         let mut found = Partitions::new();
         for name in partitions.iter().map(|at| &at.topic).collect::<BTreeSet<_>>() {
-            let leaders = match &self.bridge {
-                Some(bridge) => leaders_of(&bridge.server.describe_topic(name.as_str()).await?),
-                None => leaders_directly(&self.client, name, false).await?,
-            };
+            let leaders = self.leaders(name).await?;
             found.extend(without_leader(name, &leaders).filter(|at| partitions.contains(at)));
         }
         Ok(found)
+    }
+
+    /// As they are now. From here on, the client also knows the partitions that have been added.
+    pub(crate) async fn leaders(&self, name: &TopicName) -> Result<Leaders, Failure> {
+        let Some(bridge) = &self.bridge else {
+            return leaders_directly(&self.client, name, false).await;
+        };
+        let leaders = leaders_of(&bridge.server.describe_topic(name.as_str()).await?);
+        bridge.topics.lock().entry(name.clone()).and_modify(|it| *it = leaders.len().max(*it));
+        Ok(leaders)
     }
 
     /// Of all its topics together.

@@ -17,7 +17,7 @@ use thalweg_rpc::Error;
 use thalweg_rpc::slices::Messages;
 use tokio::time::timeout;
 
-use super::reading::{self, Reading, Start};
+use super::reading::{self, Reading, Start, UNDECIDED};
 use crate::media;
 use crate::problem::{self, Problem};
 use crate::query::Query;
@@ -129,6 +129,10 @@ impl Follower {
 
     async fn write(&mut self, response: ReadResponse, out: &mut Vec<u8>) -> Result<(), Error> {
         let decoded = self.reading.decode(&Vec::from_iter(&response.records)).await?;
+        if !response.undecided_reason.is_empty() {
+            let reason = response.undecided_reason.escape_debug();
+            out.extend(format!(": {UNDECIDED}: {reason}\n\n").bytes());
+        }
         let has_every_id = self.reading.partition_count <= PARTITIONS_IN_EVERY_ID_MAX;
         let mut cursor = has_every_id.then(|| Cursor::of_response(&self.cursor)).transpose()?;
         for (place, record) in response.records.iter().enumerate() {

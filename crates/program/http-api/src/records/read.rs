@@ -13,7 +13,7 @@ use thalweg_rpc::Error;
 use thalweg_rpc::unsent::Outlet;
 use tokio::time::{Instant, timeout_at};
 
-use super::reading::{self, Reading, Start};
+use super::reading::{self, Reading, Start, UNDECIDED};
 use crate::media;
 use crate::problem::Problem;
 use crate::query::Query;
@@ -87,10 +87,7 @@ pub(crate) async fn page(call: Call<'_>, topic: &str) -> Result<Response, Proble
         }
     }
     if !page.undecided.is_empty() {
-        call.heed.warn(format!(
-            "records for which `where` has no result are left out: {}",
-            page.undecided
-        ));
+        call.heed.warn(format!("{UNDECIDED}: {}", page.undecided));
     }
     let (mut out, next) = (page.out, page.reading.request.cursor);
     if !is_lines {

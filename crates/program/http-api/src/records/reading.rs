@@ -28,6 +28,8 @@ const READ_PATH: &str = "/thalweg.consumer.v1.Consumer/Read";
 const FETCH_PATH: &str = "/thalweg.consumer.v1.Consumer/Fetch";
 const SEARCH_PATH: &str = "/thalweg.consumer.v1.Consumer/Search";
 
+pub(super) const UNDECIDED: &str = "records for which `where` has no result are left out";
+
 const ISOLATIONS: [(&str, IsolationLevel); 2] = [
     ("read-committed", IsolationLevel::ReadCommitted),
     ("read-uncommitted", IsolationLevel::ReadUncommitted),

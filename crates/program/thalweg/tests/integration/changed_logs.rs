@@ -105,7 +105,7 @@ fn fetching_ahead_looks_up_no_topic_but_printing_does() {
         own.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
     };
     let before = calls("DescribeTopics");
-    let reader = blocked_reader(&shell, "--follow");
+    let reader = blocked_reader(&shell, "--follow --partition 0");
     wait_until("all is fetched", || calls("Fetch") >= 8.0);
     // One when the command begins, and one before its first record.
     assert_eq!(calls("DescribeTopics") - before, 2.0);
@@ -117,6 +117,42 @@ fn fetching_ahead_looks_up_no_topic_but_printing_does() {
     reader.signal(Signal::CONT);
     wait_until("the new topic is fetched", || calls("Fetch") >= fetches + 2.0);
     assert_says(&unblock(reader, 1).1, "t: the topic was deleted and created again");
+}
+
+#[test]
+fn following_takes_up_an_added_partition() {
+    let Some((server, shell)) = Shell::standalone(&SETTINGS) else { return };
+    shell.ok("topic create t --partitions 1");
+    write(&shell, "t", 0..5);
+    let folder = tempfile::tempdir().unwrap();
+    let ways = [String::new(), by_kafka(&server), SEARCHES[0].to_owned()];
+    let readers = [0, 1, 2].map(|it| {
+        let log = folder.path().join(it.to_string());
+        stopped_reader(&shell, &format!("--follow {}", ways[it]), &log)
+    });
+    shell.ok("topic add-partitions t --partitions 2");
+    write(&shell, "t --partition 1", 77..78);
+    for reader in readers {
+        reader.signal(Signal::CONT);
+        wait_until("the added partition is read", || reader.log().contains("77"));
+        assert_eq!(reader.log(), "0\n1\n2\n3\n4\n77\n");
+    }
+}
+
+#[test]
+fn a_group_is_told_of_records_deleted_from_a_partition_that_was_empty_or_absent() {
+    let Some((_server, shell)) = Shell::standalone(&SETTINGS) else { return };
+    shell.ok("topic create t --partitions 2");
+    write(&shell, "t --partition 0", 0..1);
+    shell.ok("consume t --group g --count 1");
+    shell.ok("topic add-partitions t --partitions 3");
+    for partition in [1, 2] {
+        write(&shell, &format!("t --partition {partition}"), 0..5);
+        shell.ok(&format!("topic delete-records t --partition {partition} --before 3"));
+    }
+    let read = finish(&mut shell.command("consume t --group g --count 4"), b"");
+    assert_says(&read.stderr, "t-1: 3 records were deleted");
+    assert_says(&read.stderr, "t-2: 3 records were deleted");
 }
 
 #[test]

@@ -297,7 +297,7 @@ impl Transcoder {
 }
 
 /// As [`super::charged_bytes`] counts the decoded record.
-#[inline]
+#[inline(always)]
 fn charged_bytes(record: &Record<'_>) -> usize {
     let length = |field: Option<&[u8]>| field.map_or(0, <[u8]>::len);
     let headers = record.headers.clone();
@@ -321,7 +321,7 @@ struct Fields<'a> {
 }
 
 impl Message for Fields<'_> {
-    #[inline]
+    #[inline(always)]
     fn put(&self, sink: &mut impl Sink) {
         let Record { offset, timestamp, key, value, headers } = self.record;
         sink.number(OFFSET, offset.0);
@@ -344,19 +344,19 @@ impl Message for thalweg_record::RecordHeader<'_> {
     }
 }
 
-/// A buffer, or a count of the bytes that a buffer would get.
+/// A buffer, or a count of the bytes that a buffer would get. As calls, its methods would load and store the buffer's length for each field.
 trait Sink: Sized {
     fn head(&mut self, field: u8, wire_type: WireType, number: u64);
     fn payload(&mut self, bytes: &[u8]);
 
-    #[inline]
+    #[inline(always)]
     fn number(&mut self, field: u8, number: i64) {
         if number != 0 {
             self.head(field, WireType::Varint, number.cast_unsigned());
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn optional(&mut self, field: u8, bytes: Option<&[u8]>) {
         if let Some(bytes) = bytes {
             self.head(field, WireType::LengthDelimited, bytes.len() as u64);
@@ -364,7 +364,7 @@ trait Sink: Sized {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn message(&mut self, field: u8, message: &impl Message) {
         let mut length = 0_usize;
         message.put(&mut length);
@@ -386,7 +386,6 @@ impl Sink for usize {
 }
 
 impl Sink for Vec<u8> {
-    // As a call, it would load and store the buffer's length for each field.
     #[inline(always)]
     fn head(&mut self, field: u8, wire_type: WireType, number: u64) {
         let tag = field << 3 | wire_type as u8;

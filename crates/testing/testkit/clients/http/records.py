@@ -264,6 +264,8 @@ class Meaning(Case):
         stream = self.stream(f"{where}&from={rest['next']}")
         self.ok(self.post_records([{"value": {"n": n}} for n in range(30, 50)]))
         self.assertEqual(stream.values(2), [{"n": 37}, {"n": 47}])
+        comments = (line for line in self.stream("where=value.absent==1").response if line.startswith(b":"))
+        self.assertIn(b"no result", next(comments))
         for headers in ({}, EVENTS):
             self.refused(self.get("where=value.n%3E", headers), 400, "expression")
 

@@ -45,7 +45,7 @@ const REQUEST_TIMEOUT_MS: &str = "330000";
 
 pub(crate) struct Bridge {
     pub(crate) server: Server,
-    topics: PartitionCounts,
+    pub(super) topics: Mutex<PartitionCounts>,
     apis: ApiTable,
     appends: Appends,
     reads: Reads,
@@ -67,7 +67,7 @@ impl Bridge {
             .with(ApiKey::Produce, by_name(ApiKey::Produce))
             .with(ApiKey::Fetch, by_name(ApiKey::Fetch));
         let (reads, failure, has_failed) = Default::default();
-        let appends = Appends::new(writing);
+        let (topics, appends) = (Mutex::new(topics), Appends::new(writing));
         Arc::new(Self { server, topics, apis, appends, reads, history, failure, has_failed })
     }
 
@@ -111,7 +111,8 @@ impl Bridge {
             leader_id: NODE,
             ..Default::default()
         };
-        let topics = self.topics.iter().map(|(name, count)| MetadataResponseTopic {
+        let counts = self.topics.lock();
+        let topics = counts.iter().map(|(name, count)| MetadataResponseTopic {
             name: Some(name.into()),
             partitions: (0..).take(*count).map(partition).collect(),
             ..Default::default()

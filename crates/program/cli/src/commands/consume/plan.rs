@@ -14,7 +14,7 @@ use thalweg_notation::start_of_last;
 use thalweg_types::{IsolationLevel, Offset, PartitionIndex, TopicPartition};
 use tokio::time::{Instant, sleep};
 
-use super::arguments::Isolation;
+use super::arguments::{Consume, Isolation};
 use super::reading::{Ranges, Reading, Source};
 use crate::arguments::values::StartAt;
 use crate::client::link::{Link, PartitionCounts, Partitions};
@@ -26,12 +26,16 @@ const SEARCHES_IN_FLIGHT_MAX: usize = 16;
 
 const LEADER_POLL: Duration = Duration::from_millis(250);
 
+/// How often `--follow` looks for added partitions, and how much longer it waits for each topic.
+const GROWTH_POLL: Duration = Duration::from_secs(2);
+const TOPIC_PAUSE: Duration = Duration::from_millis(10);
+
 /// A new topic has no leaders for a moment, so a wait this short is not reported.
 const UNTOLD_WAIT: Duration = Duration::from_secs(1);
 
 type Offsets = BTreeMap<TopicPartition, Offset>;
 
-/// The ranges of the partitions that had no leader, as they get one. Without `--follow`, it fails if some stay without.
+/// The ranges of the partitions that had no leader, as they get one, and of those that are added. Without `--follow`, it fails if some stay without.
 pub(super) type Late<'a> = LocalBoxStream<'a, Result<Ranges, Failure>>;
 
 pub(super) async fn make<'a>(
@@ -48,7 +52,30 @@ pub(super) async fn make<'a>(
         let rest = wait_for_a_leader(link, &waiting, since, source.arguments.follow).await?;
         Ok(Some((ranges(source, &waiting - &rest).await?, rest)))
     });
-    Ok((ranges(source, led).await?, late.fuse().boxed_local()))
+    let Consume { follow, partitions, until, .. } = source.arguments;
+    let grows = *follow && partitions.is_empty() && until.is_none();
+    let added = stream::unfold(link.topics.clone(), move |mut known| async move {
+        if grows { Some((Ok(wait_for_added(link, &mut known).await), known)) } else { None }
+    });
+    Ok((ranges(source, led).await?, stream::select(late, added).fuse().boxed_local()))
+}
+
+/// An added partition is read from its first record.
+async fn wait_for_added(link: &Link, known: &mut PartitionCounts) -> Ranges {
+    let mut added = Ranges::new();
+    while added.is_empty() {
+        sleep(GROWTH_POLL).await;
+        for (topic, count) in &mut *known {
+            // The reader itself reports an error that lasts.
+            let now = link.leaders(topic).await.map_or(0, |leaders| leaders.len()).max(*count);
+            for index in (0..).take(now).skip(std::mem::replace(count, now)) {
+                let at = TopicPartition { topic: topic.clone(), partition: PartitionIndex(index) };
+                added.insert(at, Offset::ZERO..Offset::MAX);
+            }
+            sleep(TOPIC_PAUSE).await;
+        }
+    }
+    added
 }
 
 /// Returns the partitions that still have none.

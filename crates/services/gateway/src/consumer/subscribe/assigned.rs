@@ -106,10 +106,12 @@ impl Assigned {
                     epoch: LeaderEpoch(it.leader_epoch),
                     erased_to: Offset::ZERO,
                 }),
-                (None, Reset::Latest) if !added.contains(&name) => {
-                    Start::Query(OffsetQuery::Latest)
+                // The group is owed all its records, so it is told of those that are gone.
+                (None, Reset::Earliest | Reset::Latest) if added.contains(&name) => {
+                    Start::At(Position::at(Offset::ZERO))
                 }
-                (None, Reset::Earliest | Reset::Latest) => Start::Query(OffsetQuery::Earliest),
+                (None, Reset::Earliest) => Start::Query(OffsetQuery::Earliest),
+                (None, Reset::Latest) => Start::Query(OffsetQuery::Latest),
                 (None, Reset::Refuse) => {
                     return Err(self.options.refusal(format_args!("{}-{}", name.0, name.1)));
                 }

@@ -138,6 +138,11 @@ impl Slots {
         is_new
     }
 
+    /// Has a start committed while it is read, so that the next member is told of records that are deleted before their turn.
+    pub(super) fn commit_start(&mut self, name: &Name) {
+        self.committed(name, &GroupOffset::at(Offset::NONE.0));
+    }
+
     pub(super) fn has(&self, name: &Name) -> bool {
         self.slots.contains_key(name)
     }

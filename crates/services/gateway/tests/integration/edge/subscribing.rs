@@ -188,7 +188,7 @@ async fn a_member_reads_what_it_is_assigned_and_only_what_it_acknowledges_is_com
     let texts: Vec<_> = member.records(3).await.into_iter().map(|(_, text)| text).collect();
     assert_eq!(texts, ["a", "b", "c"]);
     assert_eq!(member.commit().await, []);
-    assert_eq!(committed(&rig).await, [], "nothing is acknowledged yet");
+    assert_eq!(committed(&rig).await, [(0, Some(0))], "only its start is committed");
     member.ack(0, 2).await;
     assert_eq!(member.commit().await, []);
     assert_eq!(committed(&rig).await, [(0, Some(2))]);
@@ -344,7 +344,7 @@ async fn lost_answers_cost_neither_the_membership_nor_a_commit() {
     rig.coordinator.inject(vec![Fault::LoseAnswer; 1]);
     member.ack(0, 1).await;
     while !member.commit().await.is_empty() {}
-    assert_eq!(committed(&rig).await, [(0, Some(1))]);
+    assert_eq!(committed(&rig).await, [(0, Some(1)), (1, Some(0))]);
 }
 
 #[tokio::test]

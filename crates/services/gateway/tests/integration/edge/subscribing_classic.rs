@@ -52,7 +52,7 @@ async fn a_member_by_itself_leads_reads_and_commits() {
         assert_eq!(member.records(3).await.len(), 3);
         member.ack(0, 2).await;
         assert_eq!(member.commit().await, []);
-        assert_eq!(committed(&rig).await, [(0, Some(2))]);
+        assert_eq!(committed(&rig).await, [(0, Some(2)), (1, Some(0))]);
         member.close().await;
         assert_eq!(rig.coordinator.member_count().await, 0, "it has left");
     }
@@ -203,7 +203,7 @@ async fn lost_answers_cost_a_classic_member_nothing() {
     rig.coordinator.inject(vec![Fault::LoseAnswer; 2]);
     member.ack(0, 1).await;
     while !member.commit().await.is_empty() {}
-    assert_eq!(committed(&rig).await, [(0, Some(1))]);
+    assert_eq!(committed(&rig).await, [(0, Some(1)), (1, Some(0))]);
 }
 
 #[tokio::test]

@@ -262,7 +262,7 @@ async fn diagnoses(grpc: SocketAddr) {
     stage.topic("many", &[50; 2], &[5; 2]).await;
     stage.members("many", &[("one", Slow), ("two", Slow)], 1).await;
     stage.topic("stuck", &[50; 2], &[1; 2]).await;
-    // What was never committed has no lag: the one that gets stuck takes over a partition that was read before.
+    // The one that gets stuck takes over a partition that was read before.
     stage.members("stuck", &[("quick", Everything)], 2).await;
     stage.committed("stuck", 2).await;
     stage.members("stuck", &[("mute", Nothing)], 1).await;

@@ -62,8 +62,8 @@ impl Appends {
 }
 
 impl Bridge {
-    fn written_topic(&self) -> &thalweg_types::TopicName {
-        self.topics.keys().next().expect("a command that writes has one topic")
+    fn written_topic(&self) -> thalweg_types::TopicName {
+        self.topics.lock().keys().next().cloned().expect("a command that writes has one topic")
     }
 
     /// Streams that broke and were followed by another.
@@ -118,7 +118,7 @@ impl Bridge {
             });
         }
         let topic = TopicProduceResponse {
-            name: self.written_topic().into(),
+            name: (&self.written_topic()).into(),
             partition_responses,
             ..Default::default()
         };

@@ -117,14 +117,17 @@ impl Session {
             }
             match (self.slots.place(&name, offset, is_end), is_end) {
                 (false, _) => {}
-                (true, true) => drop(self.untold.insert(name, offset)),
-                (true, false) => positions.push((name, offset)),
+                (true, true) => drop(self.untold.insert(name.clone(), offset)),
+                (true, false) => positions.push((name.clone(), offset)),
+            }
+            if query == Some(OffsetQuery::Earliest) {
+                self.slots.commit_start(&name);
+            }
+            if query.is_some() {
+                self.commit_at = Instant::now();
             }
         }
         self.must_steer = true;
-        if self.slots.is_held_up() {
-            self.commit_at = Instant::now();
-        }
         self.tell_assigned(positions)
     }
 
