@@ -81,7 +81,11 @@ impl Cursor {
                 let problem = "cursor is neither that of a response, nor a list such as 0:17,1:5";
                 let (partition, offset) = item.ok_or_else(|| Error::invalid_request(problem))?;
                 let place = positions.get_mut(partition);
-                *place.ok_or_else(|| absent(name, partition, count))? = Some(Position::at(offset));
+                let place = place.ok_or_else(|| absent(name, partition, count))?;
+                if place.replace(Position::at(offset)).is_some() {
+                    let problem = format!("cursor lists partition {partition} twice");
+                    return Err(Error::invalid_request(problem));
+                }
             }
             return Ok(Self { topic_id: topic.id, positions });
         };

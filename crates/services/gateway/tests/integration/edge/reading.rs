@@ -228,6 +228,7 @@ async fn a_bad_request_or_cursor_is_refused_with_its_reason() {
         (after("yesterday"), "neither"),
         (after("0:-1"), "neither"),
         (after("0:0,2:0"), "no partition 2"),
+        (after("0:0,0:1"), "partition 0 twice"),
         (other, "another topic"),
         (start(proto::OffsetSpec::Earliest, 5), "timestamp_ms"),
         (start(proto::OffsetSpec::Timestamp, -5), "negative"),
