@@ -70,13 +70,13 @@ impl Shell {
         shell
     }
 
-    /// A member of `billing` that grants no credit, and stays until the runtime ends.
+    /// A member of `billing` that commits nothing, and stays until the runtime ends.
     async fn join(&self, topic: &str) {
         let start = consumer::SubscribeStart {
             group_id: "billing".to_owned(),
             topics: vec![topic.to_owned()],
             client_id: "app\u{1b}[2J".to_owned(),
-            offset_reset: consumer::OffsetReset::Earliest.into(),
+            transactional_commits: true,
             ..Default::default()
         };
         let message = Some(consumer::subscribe_request::Message::Start(start));
