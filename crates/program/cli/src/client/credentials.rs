@@ -4,7 +4,7 @@ use std::task::{Context, Poll};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use thalweg_rpc::HEADER_LIST_BYTES_MAX;
+use thalweg_rpc::{CLIENT_ID_HEADER, HEADER_LIST_BYTES_MAX};
 use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::codegen::http::header::AUTHORIZATION;
@@ -22,6 +22,7 @@ pub(crate) struct Channel {
     authorization: Option<HeaderValue>,
     /// Its latest token replaces the one in `authorization`.
     renewed: Option<Renewed>,
+    pub(super) client_id: Option<HeaderValue>,
 }
 
 impl Channel {
@@ -33,7 +34,8 @@ impl Channel {
             Some(Login::Renewed(renewed)) => Some(renewed.clone()),
             _ => None,
         };
-        Ok(Self { connection, authorization: login.map(header).transpose()?, renewed })
+        let authorization = login.map(header).transpose()?;
+        Ok(Self { connection, authorization, renewed, client_id: None })
     }
 
     /// Whether a new call has a valid token, even though an earlier one has expired.
@@ -78,6 +80,9 @@ impl Service<Request<Body>> for Channel {
         let latest = self.renewed.as_ref().and_then(|it| header(&Login::Token(it.token())).ok());
         if let Some(value) = latest.or_else(|| self.authorization.clone()) {
             request.headers_mut().insert(AUTHORIZATION, value);
+        }
+        if let Some(client_id) = self.client_id.clone() {
+            request.headers_mut().insert(CLIENT_ID_HEADER, client_id);
         }
         self.connection.call(request)
     }

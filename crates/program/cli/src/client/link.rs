@@ -94,7 +94,9 @@ impl Link {
         Ok(Self { client, topics, leaderless, bridge: None })
     }
 
-    async fn through_gateway(server: Server, purpose: Purpose<'_>) -> Result<Self, Failure> {
+    async fn through_gateway(mut server: Server, purpose: Purpose<'_>) -> Result<Self, Failure> {
+        // A gateway lists a connection under the client id of its last call.
+        server.channel.client_id = purpose.client_id.parse().ok();
         let names = match purpose.pattern {
             Some(pattern) => matching(
                 pattern,
@@ -111,12 +113,7 @@ impl Link {
             leaderless.extend(without_leader(&name, &leaders));
             topics.insert(name, leaders.len());
         }
-        let bridge = Bridge::new(
-            server,
-            topics.clone(),
-            History::new(topic_ids, purpose.client_id),
-            purpose.writing,
-        );
+        let bridge = Bridge::new(server, topics.clone(), History::new(topic_ids), purpose.writing);
         Ok(Self { client: bridge.connect().await?, topics, leaderless, bridge: Some(bridge) })
     }
 

@@ -12,10 +12,9 @@ use thalweg_proto::admin::v1::DescribeTopicsRequest;
 use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_record::{BatchHeader, Batches};
-use thalweg_rpc::{CLIENT_ID_HEADER, Error};
+use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
 use tokio::runtime::Handle;
-use tonic::metadata::AsciiMetadataValue;
 
 use super::Bridge;
 use crate::client::Failure;
@@ -25,7 +24,6 @@ use crate::client::resume::{RESUME_PAUSE, repeated};
 const TOPICS_PER_CALL: usize = 1_000;
 
 pub(in crate::client::link) struct History {
-    client_id: Option<AsciiMetadataValue>,
     /// By name, as they were when the command began.
     topic_ids: BTreeMap<String, String>,
     /// The end and the leader epoch of each partition's last batch.
@@ -35,12 +33,8 @@ pub(in crate::client::link) struct History {
 }
 
 impl History {
-    pub(in crate::client::link) fn new(
-        topic_ids: BTreeMap<String, String>,
-        client_id: &str,
-    ) -> Self {
-        let (last, unchecked) = Default::default();
-        Self { client_id: client_id.parse().ok(), topic_ids, last, unchecked }
+    pub(in crate::client::link) fn new(topic_ids: BTreeMap<String, String>) -> Self {
+        Self { topic_ids, last: Mutex::default(), unchecked: Mutex::default() }
     }
 }
 
@@ -53,13 +47,7 @@ impl Bridge {
         let names: Vec<_> = BTreeSet::from_iter(names).into_iter().map(str::to_owned).collect();
         for names in names.chunks(TOPICS_PER_CALL) {
             let call = DescribeTopicsRequest { names: names.to_vec(), topic_ids: Vec::new() };
-            let ask = || async {
-                let mut call = tonic::Request::new(call.clone());
-                if let Some(client_id) = self.history.client_id.clone() {
-                    call.metadata_mut().insert(CLIENT_ID_HEADER, client_id);
-                }
-                self.server.admin().describe_topics(call).await
-            };
+            let ask = || async { self.server.admin().describe_topics(call.clone()).await };
             for topic in self.server.answer(repeated(ask).await)?.topics {
                 if let Some(error) = topic.error {
                     return Err(Failure::refused(format!("topic {}", topic.name), error));
