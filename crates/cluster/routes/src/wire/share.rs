@@ -156,6 +156,8 @@ pub fn encode_status(
         held_records: counts.acquired as i64,
         delayed_records: (counts.delayed + due.delayed_ahead) as i64,
         first_due_offset: Some(due.first.0),
+        counted_records: due.count as i64,
+        counted_end_offset: Some(due.counted_end.0),
         dying_records: counts.dead_lettering as i64,
         blocked_records: (counts.blocked + due.blocked_ahead) as i64,
         is_full: counts.is_full,
@@ -178,8 +180,8 @@ fn encode_ack(Ack { first, last, kind }: Ack) -> proto::Acknowledgement {
     use proto::AcknowledgementKind as Kind;
     let (kind, delay_ms, cause) = match kind {
         AckType::Accept => (Kind::Accept, None, None),
-        AckType::Release { delay_ms } => (Kind::Release, delay_ms, None),
-        AckType::Reject { cause } => (Kind::Reject, None, cause.map(|cause| cause.to_string())),
+        AckType::Release { delay_ms, cause } => (Kind::Release, delay_ms, cause),
+        AckType::Reject { cause } => (Kind::Reject, None, cause),
         AckType::Renew => (Kind::Renew, None, None),
         AckType::Withdraw => (Kind::Withdraw, None, None),
     };
@@ -188,7 +190,7 @@ fn encode_ack(Ack { first, last, kind }: Ack) -> proto::Acknowledgement {
         last_offset: last.0,
         kind: kind.into(),
         delay_ms,
-        cause,
+        cause: cause.map(|cause| cause.to_string()),
     }
 }
 
@@ -196,7 +198,9 @@ fn decode_ack(ack: proto::Acknowledgement) -> Result<Ack, Error> {
     use proto::AcknowledgementKind as Kind;
     let kind = match ack.kind() {
         Kind::Accept => AckType::Accept,
-        Kind::Release => AckType::Release { delay_ms: ack.delay_ms },
+        Kind::Release => {
+            AckType::Release { delay_ms: ack.delay_ms, cause: ack.cause.map(Into::into) }
+        }
         Kind::Reject => AckType::Reject { cause: ack.cause.map(Into::into) },
         Kind::Renew => AckType::Renew,
         Kind::Withdraw => AckType::Withdraw,

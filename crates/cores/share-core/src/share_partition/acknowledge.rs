@@ -13,6 +13,11 @@ use crate::config::{DELAY_MS_MAX, ShareConfig};
 /// A longer cause is truncated to this size.
 pub const CAUSE_BYTES_MAX: usize = 256;
 
+/// The causes for a last delivery of which the member has named none.
+const RELEASED: &str = "the delivery limit was reached, and it was released";
+const LOCK_ENDED: &str = "the delivery limit was reached, and its lock ended";
+const WORKER_LEFT: &str = "the delivery limit was reached, and its worker left";
+
 /// A member's acknowledgement of the records from `first` to `last`, inclusive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ack {
@@ -27,6 +32,8 @@ pub enum AckType {
     /// Makes the record available again. If `delay_ms` is `None`, the group's backoff applies.
     Release {
         delay_ms: Option<u64>,
+        /// For the dead letter, if this was the last delivery.
+        cause: Option<Arc<str>>,
     },
     Reject {
         cause: Option<Arc<str>>,
@@ -110,7 +117,7 @@ impl SharePartition {
         for (offset, mut acquired) in released {
             acquired.progress.deliveries -= u8::from(mutant!(Mutant::M59));
             self.outcomes.released += 1;
-            self.retry(offset, acquired.progress, None, "its worker left", config, now);
+            self.retry(offset, acquired.progress, None, WORKER_LEFT, config, now);
         }
     }
 
@@ -125,7 +132,7 @@ impl SharePartition {
         self.next_lock_expiry = self.acquired.values().map(|acquired| acquired.until).min();
         for (offset, acquired) in expired {
             self.outcomes.expired += 1;
-            self.retry(offset, acquired.progress, None, "its lock ended", config, now);
+            self.retry(offset, acquired.progress, None, LOCK_ENDED, config, now);
         }
     }
 
@@ -169,9 +176,10 @@ impl SharePartition {
                 self.outcomes.accepted += 1;
                 self.finish(offset, progress);
             }
-            AckType::Release { delay_ms } => {
+            AckType::Release { delay_ms, cause } => {
                 self.outcomes.released += 1;
-                self.retry(offset, progress, *delay_ms, "it was released", config, now);
+                let cause = cause.as_deref().unwrap_or(RELEASED);
+                self.retry(offset, progress, *delay_ms, cause, config, now);
             }
             AckType::Reject { cause } => {
                 self.outcomes.rejected += 1;
@@ -203,17 +211,12 @@ impl SharePartition {
         offset: i64,
         progress: Progress,
         delay_ms: Option<u64>,
-        how_it_ended: &str,
+        cause: &str,
         config: &ShareConfig,
         now: Now,
     ) {
         if progress.deliveries >= config.deliveries_max {
-            return self.give_up(
-                offset,
-                progress,
-                &format!("the delivery limit was reached, and {how_it_ended}"),
-                config,
-            );
+            return self.give_up(offset, progress, cause, config);
         }
         let delay_ms =
             delay_ms.unwrap_or_else(|| config.backoff_after(progress.deliveries)).min(DELAY_MS_MAX);

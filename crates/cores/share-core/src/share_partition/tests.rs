@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use thalweg_record::{BatchBuilder, Batches, DecompressLimits, RecordHeader, records, stamp};
-use thalweg_types::{CompressionType, LeaderEpoch};
+use thalweg_types::{
+    AbortedRange, CompressionType, LeaderEpoch, ProducerEpoch, ProducerId, Sequence,
+};
 
 use super::*;
 use crate::{DELIVER_AT_HEADER, Hidden};
@@ -119,6 +121,19 @@ fn wrong_acknowledgements_change_nothing() {
 }
 
 #[test]
+fn a_dead_letter_has_the_cause_of_the_last_release() {
+    let letters = ("errors.deadletterqueue.topic.name", "dlq.g");
+    let mut rig = Rig::new(&[letters, ("share.delivery.count.limit", "2")]);
+    rig.append("a", None);
+    for cause in ["timeout", "mailbox busy"] {
+        assert_eq!(rig.acquire(ANN, 1), [0]);
+        let release = AckType::Release { delay_ms: None, cause: Some(cause.into()) };
+        rig.acknowledge(ANN, &[(0, 0)], &release).unwrap();
+    }
+    assert_eq!(&*rig.share_partition.dead_lettering(Offset::ZERO, 1)[0].cause, "mailbox busy");
+}
+
+#[test]
 fn a_record_that_crashes_every_worker_is_dead_lettered_alone() {
     let mut rig = Rig::new(&[("errors.deadletterqueue.topic.name", "dlq.g")]);
     rig.append(&"k".repeat(100), None);
@@ -164,7 +179,7 @@ fn a_retry_holds_up_its_key_and_no_other() {
     assert_eq!(rig.acquire(ANN, 10), [0, 1]);
     rig.acknowledge(ANN, &[(1, 1)], &AckType::Accept).unwrap();
     for (delay_ms, meanwhile) in [(100, vec![3]), (1_000, vec![]), (1_000, vec![])] {
-        rig.acknowledge(ANN, &[(0, 0)], &AckType::Release { delay_ms: None }).unwrap();
+        rig.acknowledge(ANN, &[(0, 0)], &AckType::Release { delay_ms: None, cause: None }).unwrap();
         rig.pass(delay_ms - 1);
         assert_eq!(rig.acquire(BOB, 10), meanwhile);
         rig.pass(1);
@@ -261,7 +276,8 @@ fn order_that_is_switched_on_later_holds_for_the_records_in_flight() {
         rig.append("aabb", None);
         rig.append("ab", None);
         assert_eq!(rig.acquire(ANN, 4), [0, 1, 2, 3]);
-        rig.acknowledge(ANN, &[(0, 0), (2, 3)], &AckType::Release { delay_ms: None }).unwrap();
+        rig.acknowledge(ANN, &[(0, 0), (2, 3)], &AckType::Release { delay_ms: None, cause: None })
+            .unwrap();
         rig.config.is_ordered = true;
         assert_eq!(rig.acquire(BOB, 10), [2], "the second record of `a` is still acquired");
         if is_reloaded {
@@ -270,7 +286,7 @@ fn order_that_is_switched_on_later_holds_for_the_records_in_flight() {
                 SharePartition::load(frontier, blocks, None, &rig.config, rig.now);
             assert_eq!(rig.acquire(BOB, 10), [0; 0]);
         }
-        rig.acknowledge(ANN, &[(1, 1)], &AckType::Release { delay_ms: None }).unwrap();
+        rig.acknowledge(ANN, &[(1, 1)], &AckType::Release { delay_ms: None, cause: None }).unwrap();
         assert_eq!(rig.acquire(BOB, 10), [0]);
         for (done, next) in [([0, 2], [1, 3]), ([1, 3], [4, 5])] {
             rig.acknowledge(BOB, &done.map(|it| (it, it)), &AckType::Accept).unwrap();
@@ -308,6 +324,69 @@ fn a_look_ahead_finds_what_is_due_and_changes_no_delivery() {
 
     rig.append(&"e".repeat(UNFINISHED_MAX + 5), Some("9000"));
     assert_eq!(due(&mut rig), (4 + UNFINISHED_MAX as i64, UNFINISHED_MAX));
+}
+
+#[test]
+fn a_look_ahead_counts_neither_hidden_batches_nor_the_gaps_of_compaction() {
+    let mut rig = Rig::new(&[("share.isolation.level", "read_committed")]);
+    let (producer_id, first_offset, last_offset) = (ProducerId(7), Offset(3), Offset(4));
+    let hidden = Hidden::new(vec![AbortedRange { producer_id, first_offset, last_offset }]);
+    rig.append("abc", None);
+    let mut aborted = BatchBuilder::new(CompressionType::None)
+        .producer(producer_id, ProducerEpoch(0), Sequence(0))
+        .transactional();
+    aborted.push(Timestamp(0), None, None, &[]).unwrap();
+    let mut aborted = aborted.finish().unwrap();
+    stamp(&mut aborted, first_offset, LeaderEpoch(0));
+    rig.log.push(aborted.freeze());
+    // Compaction has removed the marker, and one record of the next batch.
+    rig.end = 5;
+    rig.append("def", None);
+    let whole = rig.log.pop().unwrap();
+    let all = records(&whole, &DecompressLimits::default()).unwrap();
+    rig.log.push(all.filtered(&[Offset(5), Offset(7)], None).unwrap().into());
+
+    let due = |rig: &mut Rig| {
+        while let Some(from) = rig.share_partition.next_look(Offset(rig.end), &rig.config) {
+            let read = Read { from, batches: rig.log.clone(), hidden: hidden.clone() };
+            assert!(rig.share_partition.look_ahead(&read).unwrap());
+        }
+        let due = rig.share_partition.due(&rig.config, rig.now.wall);
+        (due.first.0, due.count, due.counted_end.0)
+    };
+    assert_eq!(due(&mut rig), (0, 5, 8));
+    assert_eq!(rig.acquire(ANN, 2), [0, 1]);
+    assert_eq!(due(&mut rig), (0, 5, 8));
+    rig.acknowledge(ANN, &[(0, 1)], &AckType::Accept).unwrap();
+    assert_eq!(due(&mut rig), (2, 3, 8));
+
+    // The keys were not noted, so the look begins again.
+    rig.append("dd", None);
+    assert_eq!(due(&mut rig), (2, 5, 10));
+    rig.config.is_ordered = true;
+    assert_eq!(due(&mut rig), (2, 5, 10));
+    assert_eq!(rig.share_partition.due(&rig.config, rig.now.wall).blocked_ahead, 2);
+}
+
+#[test]
+fn a_look_ahead_that_needs_no_records_reads_a_bounded_part_of_a_backlog() {
+    const BATCH_BYTES: usize = 4 << 20;
+    let mut rig = Rig::new(&[]);
+    let mut batch = BatchBuilder::new(CompressionType::None);
+    batch.push(Timestamp(0), None, Some(&vec![0; BATCH_BYTES]), &[]).unwrap();
+    let batch = batch.finish().unwrap();
+    let counted_end = |rig: &mut Rig| {
+        while let Some(from) = rig.share_partition.next_look(Offset(1_000), &rig.config) {
+            let mut batch = batch.clone();
+            stamp(&mut batch, from, LeaderEpoch(0));
+            let read = Read { from, batches: vec![batch.freeze()], hidden: Hidden::default() };
+            assert!(rig.share_partition.look_ahead(&read).unwrap());
+        }
+        rig.share_partition.due(&rig.config, rig.now.wall).counted_end.0 as usize
+    };
+    assert_eq!(counted_end(&mut rig), due::LOOK_BYTES_MAX / BATCH_BYTES);
+    rig.share_partition.follow_log_start(Offset(3));
+    assert_eq!(counted_end(&mut rig), 3 + due::LOOK_BYTES_MAX / BATCH_BYTES);
 }
 
 #[test]

@@ -122,7 +122,7 @@ fn acks<'a>(
                 // Type 0 reports a gap. Acquired ranges have no gaps here, so it means a record that the client could not find. Kafka
                 // finishes such records, and so do we.
                 0 | 1 => AckType::Accept,
-                2 => AckType::Release { delay_ms: None },
+                2 => AckType::Release { delay_ms: None, cause: None },
                 3 => AckType::Reject { cause: None },
                 4 if may_renew => AckType::Renew,
                 _ => {

@@ -145,8 +145,8 @@ impl<'a> Member<'a> {
         }
         match self.dice.within(0..4) {
             0 => AckType::Reject { cause: self.dice.percent(50).then(|| "bad job".into()) },
-            1 => AckType::Release { delay_ms: Some(self.dice.within(0..12_000)) },
-            _ => AckType::Release { delay_ms: None },
+            1 => AckType::Release { delay_ms: Some(self.dice.within(0..12_000)), cause: None },
+            _ => AckType::Release { delay_ms: None, cause: None },
         }
     }
 

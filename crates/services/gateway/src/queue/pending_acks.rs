@@ -55,19 +55,17 @@ impl PendingAcks {
 }
 
 fn ack_type_of(acknowledgement: &proto::Settlement) -> Result<AckType, Error> {
-    let (delay_ms, cause) =
-        (acknowledgement.delay_ms.map(u64::from), acknowledgement.cause.as_str());
+    let delay_ms = acknowledgement.delay_ms.map(u64::from);
+    let cause = Some(acknowledgement.cause.as_str()).filter(|it| !it.is_empty()).map(Into::into);
     convert::at_most("delay_ms", delay_ms.unwrap_or(0), DELAY_MS_MAX)?;
     match acknowledgement.verdict() {
         proto::Verdict::Unspecified => Err(Error::invalid_request(
             "verdict must be VERDICT_ACCEPT, VERDICT_RELEASE, VERDICT_REJECT or VERDICT_RENEW",
         )),
-        proto::Verdict::Release => Ok(AckType::Release { delay_ms }),
+        proto::Verdict::Release => Ok(AckType::Release { delay_ms, cause }),
         _ if delay_ms.is_some() => Err(Error::invalid_request("delay_ms needs VERDICT_RELEASE")),
         proto::Verdict::Accept => Ok(AckType::Accept),
-        proto::Verdict::Reject => {
-            Ok(AckType::Reject { cause: (!cause.is_empty()).then(|| cause.into()) })
-        }
+        proto::Verdict::Reject => Ok(AckType::Reject { cause }),
         proto::Verdict::Renew => Ok(AckType::Renew),
     }
 }

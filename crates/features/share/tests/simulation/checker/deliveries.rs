@@ -66,7 +66,7 @@ impl Checker {
         match (kind, own) {
             (AckType::Accept, _) => history.accepted_by = Some(load_id),
             (AckType::Renew, Some(lock)) => lock.until = call.began + config.lock_ms as i64,
-            (AckType::Release { delay_ms }, Some(&mut Lock { deliveries, .. })) => {
+            (AckType::Release { delay_ms, .. }, Some(&mut Lock { deliveries, .. })) => {
                 let backoff = config.backoff_ms.iter().take(deliveries.into()).next_back();
                 let due = call.began + delay_ms.or_else(|| backoff.copied()).unwrap_or(0) as i64;
                 history.releases.push(Release { load_id, deliveries, due });
