@@ -1,5 +1,6 @@
 //! The Queue service: share groups for workers that speak gRPC.
 
+mod creation;
 mod in_flight;
 mod member;
 mod pending_acks;
@@ -72,7 +73,7 @@ impl proto::queue_server::Queue for QueueService {
 }
 
 async fn take(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     request: proto::TakeRequest,
     context: &CallContext,
     room: &Room,
@@ -87,6 +88,7 @@ async fn take(
     let until =
         Instant::now() + wait.min(context.deadline.remaining().saturating_sub(DEADLINE_MARGIN));
     let mut worker = Worker::new(shared, context, room, &request.group_id, &request.topics)?;
+    creation::create_if_missing(shared, context, &worker.group, &worker.topics).await?;
     loop {
         let (proto::ReceiveResponse { deliveries, lock_ms, .. }, _) =
             worker.exchange(PendingAcks::default(), records_max, bytes_max).await?;

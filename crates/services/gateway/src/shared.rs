@@ -1,8 +1,10 @@
 //! What all services of a gateway work with.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use thalweg_access::{Authorizer, Rights};
 use thalweg_audit::Recorder;
 use thalweg_client_core::partitioner::Rotation;
@@ -12,7 +14,7 @@ use thalweg_metadata_feed::Feed;
 use thalweg_routes::{BrokerPort, CoordinatorPort};
 use thalweg_rpc::{CallContext, Deadline, Error, LeaderChannel};
 use thalweg_types::access::Right;
-use thalweg_types::{ErrorCode, LogIndex, TopicName};
+use thalweg_types::{ErrorCode, GroupId, LogIndex, TopicName};
 use tokio::sync::watch;
 
 use crate::budgets::Budgets;
@@ -66,6 +68,8 @@ pub(crate) struct Shared {
     pub(crate) search_threads: Turns,
     pub(crate) budgets: Budgets,
     pub(crate) idle_workers: IdleWorkers,
+    /// The queues that have all their configs, which the brokers know too. Their workers need not ask whether the group exists.
+    pub(crate) whole_queues: Mutex<HashSet<GroupId>>,
     pub(crate) ticks: Ticks,
     pub(crate) drain: Arc<Drain>,
     /// True once streams shall come to an end.
@@ -96,6 +100,7 @@ impl Shared {
             search_threads: Turns::with_spare((processors() / 2).max(1)),
             budgets,
             idle_workers: IdleWorkers::default(),
+            whole_queues: Mutex::default(),
             ticks: Ticks::new(),
             drain: Arc::default(),
             stopping,

@@ -6,11 +6,9 @@
 use thalweg_types::access::Operation::{AlterConfigs, Write};
 use thalweg_types::access::Right;
 
+use super::queue::{COPIES_CONFIG, LETTERS_CONFIG};
 use crate::image::Image;
 use crate::record::ConfigResource;
-
-const TOPIC_CONFIG: &str = "errors.deadletterqueue.topic.name";
-const COPIES_CONFIG: &str = "errors.deadletterqueue.copy.record.enable";
 
 impl Image {
     /// For a request that sets these configs of `group` to these values. Setting what is set already needs no further right.
@@ -22,10 +20,10 @@ impl Image {
         let resource = ConfigResource::Group(group.into());
         let is_on = |value: &str| !value.trim().eq_ignore_ascii_case("false");
         let has_copies = self.config(&resource, COPIES_CONFIG).is_some_and(is_on);
-        let present = self.config(&resource, TOPIC_CONFIG);
+        let present = self.config(&resource, LETTERS_CONFIG);
         let (mut rights, mut directs_copies) = (Vec::new(), false);
         for (name, value) in settings.map(|(name, value)| (name.trim(), value.trim())) {
-            if name == TOPIC_CONFIG && !value.is_empty() && Some(value) != present {
+            if name == LETTERS_CONFIG && !value.is_empty() && Some(value) != present {
                 rights.push(Write.on_topic(value));
                 directs_copies |= has_copies;
             }

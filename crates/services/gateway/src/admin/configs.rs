@@ -39,7 +39,7 @@ pub(super) async fn describe(
     Ok(proto::DescribeConfigsResponse { resources })
 }
 
-pub(super) async fn alter(
+pub(crate) async fn alter(
     call: &Call,
     request: proto::AlterConfigsRequest,
 ) -> Result<proto::AlterConfigsResponse, Error> {

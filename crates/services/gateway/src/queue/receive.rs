@@ -16,6 +16,7 @@ use thalweg_share_core::SessionEnd;
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::{Status, Streaming};
 
+use super::creation::create_if_missing;
 use super::in_flight::{InFlight, renew_locks};
 use super::member::Member;
 use super::pending_acks::PendingAcks;
@@ -52,7 +53,7 @@ pub(super) fn deliveries(
 }
 
 async fn receive(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     mut requests: Streaming<proto::ReceiveRequest>,
     context: &CallContext,
     room: &Room,
@@ -68,9 +69,14 @@ async fn receive(
     let mut worker = Worker::new(shared, context, room, &start.group_id, &start.topics)?;
     let draining = shared.drain.enter().ok_or_else(stopping_error)?;
     let mut member = Member::new(&worker);
+    let (group, topics) = (worker.group.clone(), &worker.topics);
+    let joining = async {
+        create_if_missing(shared, context, &group, topics).await?;
+        member.join().await
+    };
     tokio::select! {
         biased;
-        joined = member.join() => joined?,
+        joined = joining => joined?,
         () = draining.overdue() => return Err(stopping_error()),
     }
     let inbox = Inbox {
@@ -80,7 +86,6 @@ async fn receive(
         is_closed: false,
         is_draining: false,
     };
-    let group = worker.group.clone();
     let (session_end, result) = tokio::select! {
         biased;
         result = streams::interrupted(shared, context, responses) => (SessionEnd::Broken, result),

@@ -6,6 +6,10 @@ use std::collections::BTreeMap;
 use std::io::Write as _;
 
 use thalweg_metadata_core::config::group_value;
+use thalweg_metadata_core::config::queue::{
+    BACKOFF_CONFIG, COPIES_CONFIG, LETTERS_CONFIG, TAKES_LETTERS_CONFIG, letter_topic_configs,
+    queue_defaults,
+};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::config_change::Change;
 use thalweg_types::{ErrorCode, TopicName};
@@ -19,12 +23,6 @@ use crate::commands::config::arguments::Resource;
 use crate::commands::group::{lag, names, reset};
 use crate::commands::topic::{create_one, new_topic};
 use crate::pipes::Stdout;
-
-const LETTERS_CONFIG: &str = "errors.deadletterqueue.topic.name";
-const TAKES_LETTERS: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
-
-/// Room for a letter's own headers beside the largest record.
-const LETTER_HEADER_BYTES: u64 = 64 << 10;
 
 type Configs = BTreeMap<&'static str, String>;
 
@@ -94,58 +92,46 @@ fn wanted_configs(
         arguments;
     let ms = |span: &Span| span.0.as_millis().to_string();
     let backoff = Some(backoff.iter().map(ms).collect::<Vec<_>>().join(","));
-    let letters = format!("dlq.{name}");
-    let choices = [
-        ("share.auto.offset.reset", None, Some("earliest")),
-        ("share.isolation.level", None, Some("read_committed")),
-        ("share.delivery.count.limit", deliveries.map(|count| count.to_string()), None),
-        ("share.record.lock.duration.ms", lock.as_ref().map(ms), None),
-        ("thalweg.share.order", order_by_key.then(|| "key".to_owned()), None),
-        (
-            "thalweg.share.retry.backoff.ms",
-            backoff.filter(|list| !list.is_empty()),
-            Some("1000,10000,60000,300000"),
-        ),
-        (LETTERS_CONFIG, dead_letters.as_ref().map(ToString::to_string), Some(letters.as_str())),
-        (
-            "errors.deadletterqueue.copy.record.enable",
-            no_copies.then(|| "false".to_owned()),
-            Some("true"),
-        ),
+    let flags = [
+        ("share.delivery.count.limit", deliveries.map(|count| count.to_string())),
+        ("share.record.lock.duration.ms", lock.as_ref().map(ms)),
+        ("thalweg.share.order", order_by_key.then(|| "key".to_owned())),
+        (BACKOFF_CONFIG, backoff.filter(|list| !list.is_empty())),
+        (LETTERS_CONFIG, dead_letters.as_ref().map(ToString::to_string)),
+        (COPIES_CONFIG, no_copies.then(|| "false".to_owned())),
     ];
-    let mut configs = Configs::new();
-    for (name, given, default) in choices {
-        if let Some(given) = &given {
-            group_value(name, given).map_err(|invalid| Failure::Usage(invalid.to_string()))?;
+    let mut configs = Configs::from(queue_defaults(name));
+    for own in present.iter().filter(|it| it.source() == proto::ConfigSource::Group) {
+        if let Some(value) = configs.get_mut(own.name.as_str()) {
+            own.value().clone_into(value);
         }
-        let own =
-            present.iter().find(|it| it.name == name && it.source() == proto::ConfigSource::Group);
-        let other = own.map(proto::DescribedConfig::value).or(default).map(str::to_owned);
-        configs.extend(given.or(other).map(|value| (name, value)));
+    }
+    for (name, given) in flags {
+        if let Some(given) = given {
+            group_value(name, &given).map_err(|invalid| Failure::Usage(invalid.to_string()))?;
+            configs.insert(name, given);
+        }
     }
     Ok(configs)
 }
 
-/// A new topic for letters keeps them for ever, and takes the largest record of the others.
 async fn create_topics(
     server: &Server,
     topics: &[TopicName],
     letters: &TopicName,
 ) -> Result<(), Failure> {
-    let mut bytes_max = 0;
+    let mut of_topics = Vec::new();
     for topic in topics {
         create_if_missing(server, new_topic(topic, None, None, Vec::new())).await?;
-        let configs = configs(server, Resource::Topic(topic.clone())).await?;
-        let limit = configs.iter().find(|it| it.name == "max.message.bytes");
-        bytes_max = bytes_max.max(limit.and_then(|it| it.value().parse().ok()).unwrap_or(0));
+        of_topics.extend(configs(server, Resource::Topic(topic.clone())).await?);
     }
-    let bytes_max = (bytes_max + LETTER_HEADER_BYTES).min(i32::MAX as u64).to_string();
-    let own = [TAKES_LETTERS, ("retention.ms", "-1"), ("max.message.bytes", &bytes_max)];
-    let own = own.map(|(name, value)| Config { name: name.into(), value: value.into() });
-    if create_if_missing(server, new_topic(letters, Some(1), None, own.into())).await? {
+    let own = letter_topic_configs(of_topics.iter().map(|it| (it.name.as_str(), it.value())));
+    let own = own.into_iter().map(|(name, value)| Config { name: name.into(), value }).collect();
+    if create_if_missing(server, new_topic(letters, Some(1), None, own)).await? {
         Ok(())
     } else {
-        set(server, &Resource::Topic(letters.clone()), [TAKES_LETTERS], false).await
+        set(server, &Resource::Topic(letters.clone()), [(TAKES_LETTERS_CONFIG, "true")], false)
+            .await
     }
 }
 

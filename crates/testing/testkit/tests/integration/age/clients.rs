@@ -83,6 +83,19 @@ impl Client {
                 item(admin.delete_topics(request).await?.into_inner().topics.remove(0).error)
             }
             Work::Group if self.is_odd => {
+                // A group that the worker created would leave its configs and its dead-letter topic behind.
+                let request = with!(a::ResetGroupOffsetsRequest {
+                    group_id: name.clone(),
+                    scopes: vec![with!(a::ResetScope { topic: (*topic).to_owned() })],
+                    to: Some(a::reset_group_offsets_request::To::Latest(true)),
+                    share_group: true,
+                });
+                let reset = AdminClient::new(channel.clone()).reset_group_offsets(request).await;
+                match reset.map_err(Error::from) {
+                    // The worker of an earlier attempt is still a member.
+                    Err(error) if error.code == ErrorCode::NonEmptyGroup => {}
+                    reset => item(reset?.into_inner().partitions.remove(0).error)?,
+                }
                 Ok(Worker::open(channel, name, topic).await?.until(|_| Some(())).await?)
             }
             Work::Group => {

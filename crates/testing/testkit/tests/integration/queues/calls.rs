@@ -10,7 +10,7 @@ use thalweg_testkit::{Cluster, Operator as _, Server, Shape, cluster, finish, wa
 use thalweg_types::ErrorCode;
 use tonic::transport::Channel;
 
-use super::{FEW_PARTITIONS, TAKES_LETTERS, configure, lag, produce};
+use super::{FEW_PARTITIONS, NO_BACKOFF, NO_LETTERS, TAKES_LETTERS, configure, lag, produce};
 
 /// A topic of one partition and a group, both with the same name.
 pub(super) struct Queue<'a> {
@@ -30,20 +30,28 @@ impl<'a> Queue<'a> {
         server.ok(&format!("topic create {name} --partitions 1 --if-not-exists"));
         configure(server, name, configs);
         produce(server, name, lines);
+        Self::at(server, name)
+    }
+
+    /// Creates and configures nothing.
+    pub(super) fn at(server: &'a Server, name: &'static str) -> Self {
         // It has threads of its own, which answer the server's pings between two calls.
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
         let channel = runtime.block_on(async { thalweg_rpc::channel(&server.grpc().to_string()) });
         Self { server, name, runtime, client: QueueClient::new(channel.expect("an address")) }
     }
 
-    fn try_take(&self, request: proto::TakeRequest) -> Result<Vec<proto::Delivery>, ErrorCode> {
+    pub(super) fn try_take(
+        &self,
+        request: proto::TakeRequest,
+    ) -> Result<Vec<proto::Delivery>, ErrorCode> {
         let taken = self.runtime.block_on(self.client.clone().take(request));
         taken
             .map(|response| response.into_inner().deliveries)
             .map_err(|status| Error::from(status).code)
     }
 
-    fn request(&self, max_records: u32, max_wait_ms: u32) -> proto::TakeRequest {
+    pub(super) fn request(&self, max_records: u32, max_wait_ms: u32) -> proto::TakeRequest {
         proto::TakeRequest {
             group_id: self.name.into(),
             topics: vec![self.name.into()],
@@ -62,7 +70,7 @@ impl<'a> Queue<'a> {
         assert_eq!(self.try_take(self.request(10, 0)), Ok(Vec::new()));
     }
 
-    fn settle_with(&self, settlement: proto::Settlement) -> Option<ErrorCode> {
+    pub(super) fn settle_with(&self, settlement: proto::Settlement) -> Option<ErrorCode> {
         let request =
             proto::SettleRequest { group_id: self.name.into(), settlements: vec![settlement] };
         let mut results = self
@@ -162,7 +170,7 @@ fn settlements_that_are_late_repeated_or_wrong_change_nothing() {
 #[test]
 fn progress_survives_a_crash_and_can_be_reset() {
     let Some(mut server) = Server::start_with("queues::crash", &FEW_PARTITIONS) else { return };
-    let queue = Queue::new(&server, "jobs", "", &["a:0", "b:1", "c:2", "d:3"]);
+    let queue = Queue::new(&server, "jobs", NO_BACKOFF, &["a:0", "b:1", "c:2", "d:3"]);
     let taken = queue.take(3);
     assert_eq!(
         (queue.settle(&taken[1], Verdict::Accept), queue.settle(&taken[2], Verdict::Release)),
@@ -254,11 +262,11 @@ fn delayed_records_fill_a_window_of_bounded_size() {
 #[test]
 fn a_dead_letter_waits_for_its_topic_and_is_sent_back() {
     let Some(server) = Server::start_with("queues::letters", &FEW_PARTITIONS) else { return };
-    let configs = "share.delivery.count.limit=2 errors.deadletterqueue.topic.name=dlq.jobs";
-    let queue = Queue::new(&server, "jobs", configs, &["a:poison", "b:gone"]);
-    for _ in 0..2 {
-        assert_eq!(queue.settle(&queue.take(1)[0], Verdict::Release), None);
-    }
+    let configs = format!("share.delivery.count.limit=2 {NO_BACKOFF} {NO_LETTERS}");
+    let queue = Queue::new(&server, "jobs", &configs, &["a:poison", "b:gone"]);
+    assert_eq!(queue.settle(&queue.take(1)[0], Verdict::Release), None);
+    configure(&server, "jobs", "errors.deadletterqueue.topic.name=dlq.jobs");
+    assert_eq!(queue.settle(&queue.take(1)[0], Verdict::Release), None);
     let reject = with!(proto::Settlement {
         token: queue.take(1).remove(0).token,
         verdict: Verdict::Reject.into(),
@@ -408,8 +416,10 @@ fn a_letter_needs_no_worker_and_outlasts_a_restart_and_a_reset() {
     let Some(mut server) = Server::start_with("queues::idle", &FEW_PARTITIONS) else { return };
     let letters = "errors.deadletterqueue.topic.name=dlq.late";
     let reject = |server: &Server, name| {
-        let queue = Queue::new(server, name, letters, &["a:bad", "b:skipped"]);
-        assert_eq!(queue.settle(&queue.take(1)[0], Verdict::Reject), None);
+        let queue = Queue::new(server, name, NO_LETTERS, &["a:bad", "b:skipped"]);
+        let taken = queue.take(1);
+        configure(server, name, letters);
+        assert_eq!(queue.settle(&taken[0], Verdict::Reject), None);
     };
     reject(&server, "restarted");
     server.kill();

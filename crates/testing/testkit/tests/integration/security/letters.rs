@@ -83,3 +83,31 @@ async fn dead_letters_are_no_detour_to_another_topic() {
     assert_eq!([stage.admin("consume jobs"), stage.admin("consume payments")], ["job\n", ""]);
     assert_eq!(stage.admin("dlq redrive workers --trust-copies"), "wrote 1 record to jobs\n");
 }
+
+#[tokio::test]
+async fn a_worker_that_may_not_create_its_dead_letters_is_refused_and_told_the_command() {
+    let Some(stage) = SecureServer::start("security::first worker").map(Stage) else { return };
+    stage.0.set_password(EVE, PASSWORD).await;
+    stage.admin("topic create jobs --partitions 1");
+    stage.run(ADMIN, "produce jobs", "job").expect_success();
+    stage.admin("acl allow eve read --topic jobs --group workers");
+    let (work, create) =
+        ("consume jobs --queue workers --count 1", "queue create workers --topic jobs");
+    let expect_refusal = |lacking: &str| {
+        let refusal = stage.run(EVE, work, "").expect_failure();
+        assert!(refusal.contains(&format!("`thalweg {create}`")), "{refusal}");
+        assert!(refusal.contains(&format!("lacks {lacking}")), "{refusal}");
+        let left = [stage.admin("export --only topics,groups"), stage.admin("group list")].concat();
+        assert!(!left.contains("workers"), "{left}");
+    };
+    expect_refusal("AlterConfigs");
+    stage.admin("acl allow eve alter-configs --group workers");
+    expect_refusal("Write");
+    stage.admin("acl allow eve write --topic dlq.workers");
+    expect_refusal("AlterConfigs");
+    stage.admin("acl allow eve alter-configs --cluster");
+    expect_refusal("Create");
+
+    stage.admin(create);
+    assert_eq!(stage.run(EVE, work, "").expect_success(), "job\n");
+}

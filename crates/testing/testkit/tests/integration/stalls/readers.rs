@@ -110,10 +110,15 @@ impl Readers {
         reader
     }
 
-    /// A lock that expired would repeat its record.
+    /// A lock that expired would repeat its record. Hundreds of dead-letter topics would be a load of their own.
     fn configure_queues(&mut self, groups: &[String]) {
-        let configs =
-            [("share.auto.offset.reset", "earliest"), ("share.record.lock.duration.ms", "3600000")];
+        let configs = [
+            ("share.auto.offset.reset", "earliest"),
+            ("share.record.lock.duration.ms", "3600000"),
+            ("share.isolation.level", "read_uncommitted"),
+            ("thalweg.share.retry.backoff.ms", "0"),
+            ("errors.deadletterqueue.topic.name", ""),
+        ];
         let changes = configs.map(|(name, value)| a::ConfigChange {
             name: name.into(),
             change: Some(a::config_change::Change::Set(value.into())),
