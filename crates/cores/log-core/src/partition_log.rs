@@ -177,17 +177,27 @@ impl PartitionLog {
 
     /// What retention does now on the leader.
     pub fn plan_retention(&self, now: AgreedTime) -> retention::Plan {
-        self.plan_retention_by(&self.config, now)
+        self.plan_retention_keeping(now, Offset::MAX)
+    }
+
+    /// The same, but no record at or after `kept_from` is deleted for its age.
+    pub fn plan_retention_keeping(&self, now: AgreedTime, kept_from: Offset) -> retention::Plan {
+        self.plan_retention_by(&self.config, now, kept_from)
     }
 
     /// Any other replica deletes only what lies below the log start, which it takes from its leader (W5).
     pub fn plan_follower_retention(&self, now: AgreedTime) -> retention::Plan {
         let config = LogConfig { retention_ms: None, retention_bytes: None, ..self.config.clone() };
-        self.plan_retention_by(&config, now)
+        self.plan_retention_by(&config, now, Offset::MAX)
     }
 
-    fn plan_retention_by(&self, config: &LogConfig, now: AgreedTime) -> retention::Plan {
-        let mut plan = retention::plan(&self.segments, &self.offsets, config, now);
+    fn plan_retention_by(
+        &self,
+        config: &LogConfig,
+        now: AgreedTime,
+        kept_from: Offset,
+    ) -> retention::Plan {
+        let mut plan = retention::plan(&self.segments, &self.offsets, config, now, kept_from);
         plan.roll_active |= self.is_active_past_its_age(now);
         plan
     }

@@ -49,12 +49,13 @@ impl Plan {
     }
 }
 
-/// Decides what retention does with a log of these segments, oldest first.
+/// Decides what retention does with a log of these segments, oldest first. No record at or after `kept_from` is deleted for its age (Q8).
 pub fn plan(
     segments: &[SegmentFacts],
     offsets: &LogOffsets,
     config: &LogConfig,
     now: AgreedTime,
+    kept_from: Offset,
 ) -> Plan {
     let mut plan = Plan::default();
     let mut size_bytes: u64 = segments.iter().map(|segment| segment.size_bytes).sum();
@@ -67,7 +68,9 @@ pub fn plan(
         }
         let reason = if end <= offsets.log_start() {
             Reason::BelowLogStart
-        } else if is_expired(newest_time(&segments[position..], config, now), config, now) {
+        } else if end <= kept_from
+            && is_expired(newest_time(&segments[position..], config, now), config, now)
+        {
             Reason::Age
         } else if is_large_enough(size_bytes - segment.size_bytes, config) {
             Reason::Size

@@ -578,7 +578,8 @@ impl Image {
 
     /// Groups for which something is set, in order of name. They need not exist.
     pub fn configured_groups(&self) -> impl Iterator<Item = &GroupId> {
-        self.configs.keys().filter_map(|resource| match resource {
+        let groups = self.configs.seek(|resource| !matches!(resource, ConfigResource::Group(_)));
+        groups.filter_map(|(resource, _)| match resource {
             ConfigResource::Group(group) => Some(group),
             _ => None,
         })

@@ -60,6 +60,8 @@ impl Ages {
 pub struct Expiry {
     pub retention: Retention,
     pub ages: Ages,
+    /// No record at or after this offset is dropped for its age (Q8).
+    pub kept_from: Offset,
     /// The remote log's start. It moves past each entry that is dropped.
     pub start: Offset,
     /// The size of the remaining entries, plus that of the local log beyond them.
@@ -71,7 +73,8 @@ impl Expiry {
     pub fn drops(&self, oldest: &Entry) -> bool {
         let rest_bytes = self.bytes.saturating_sub(oldest.bytes);
         oldest.end <= self.start
-            || self.retention.ms.is_some_and(|ms| self.ages.age_ms(oldest) > ms)
+            || oldest.end <= self.kept_from
+                && self.retention.ms.is_some_and(|ms| self.ages.age_ms(oldest) > ms)
             || self.retention.bytes.is_some_and(|bytes| rest_bytes >= bytes)
     }
 

@@ -30,7 +30,7 @@ use thalweg_panics::critical;
 use thalweg_share_core::{
     Leaders, Outcomes, ShareAnswer, ShareCall, ShareConfig, ShareError, SharePartitionStatus,
 };
-use thalweg_types::{ErrorCode, GroupId, TopicIdPartition};
+use thalweg_types::{ErrorCode, GroupId, Offset, TopicIdPartition};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OnceCell, Semaphore};
 
@@ -122,6 +122,14 @@ impl SharePartitionManager {
         partitions: &BTreeSet<TopicIdPartition>,
     ) -> Result<(), ShareError> {
         dead_letters::resume(&self.0, group, partitions).await
+    }
+
+    /// Asks the group's coordinator for the oldest unfinished offset of each partition in which the group has a position, whoever leads it.
+    pub async fn starts(
+        &self,
+        group: &GroupId,
+    ) -> Result<Vec<(TopicIdPartition, Offset)>, ShareError> {
+        loaded::starts(&self.0, group).await
     }
 
     /// This visits every loaded share-partition.

@@ -94,6 +94,7 @@ impl Leader {
             is_urgent: true,
             is_whole: false,
             retention: self.retention,
+            kept_from: Offset::MAX,
             unuploaded_bytes: 0,
             ages: Ages::assumed(self.now),
         };

@@ -41,6 +41,8 @@ pub struct Pass<'a> {
     /// The first upload of a log that may have been compacted. It goes all the way, and the remote log counts as cleaned up to its end (O10).
     pub is_whole: bool,
     pub retention: Retention,
+    /// See [`Expiry::kept_from`].
+    pub kept_from: Offset,
     /// The size of the local log beyond the remote log. It counts for `retention.bytes`, and shows whether one more object would be full.
     pub unuploaded_bytes: u64,
     pub ages: Ages,
@@ -73,7 +75,8 @@ impl TieredStorage {
         let previous = self.manifest(id, &before, Need::Now).await?;
         let bytes = previous.bytes().saturating_add(pass.unuploaded_bytes);
         let ages = pass.ages.within(&previous, before.start);
-        let mut expiry = Expiry { retention: pass.retention, ages, start: before.start, bytes };
+        let (retention, kept_from) = (pass.retention, pass.kept_from);
+        let mut expiry = Expiry { retention, ages, kept_from, start: before.start, bytes };
         let is_expiring = previous.oldest().is_some_and(|oldest| expiry.drops(oldest));
         if !is_expiring && pass.upload_to <= before.next_offset() {
             return Ok(None);

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::partition::{LeaderJob, Partition};
+use crate::queue_holds::Holds;
 
 /// Work that is not done by then is reported as pending, and the caller asks again.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -31,14 +32,17 @@ impl Broker {
         self.served(index).await;
         let end = Instant::now() + WAIT_MAX;
         let mut reasons = self.erase_remote_logs(end).await;
+        let holds = self.session.hub.queue_holds.read(&self.feed, Duration::ZERO).await;
         let hosted = self.hosted.all();
-        let drop_deleted =
-            move || Vec::from_iter(hosted.iter().filter_map(|it| drop_deleted(it, &topics)));
+        let drop_deleted = move || {
+            Vec::from_iter(hosted.iter().filter_map(|it| drop_deleted(it, &topics, &holds)))
+        };
         reasons.extend(blocking(drop_deleted).await);
         let erased = self.erase_files(end).await;
         reasons.extend(
             erased.unwrap_or_else(|it| vec![(format!("cannot read its disk: {it}"), true)]),
         );
+        reasons.extend(self.recall_responses(end).await);
 
         reasons.sort_by_key(|(_, is_pending)| !is_pending);
         let more = reasons.len().saturating_sub(NAMED_MAX);
@@ -66,6 +70,19 @@ impl Broker {
         });
         let problems: Vec<_> = jobs.buffer_unordered(REMOTE_LOGS_AT_ONCE).collect().await;
         problems.into_iter().flatten().collect()
+    }
+
+    /// Responses that were read before the files were erased may still wait for their clients.
+    async fn recall_responses(&self, end: Instant) -> Option<Reason> {
+        self.recalls.recall();
+        while self.recalls.recalled_count() > 0 {
+            if end <= Instant::now() {
+                let reason = "a slow Kafka client is still receiving what it had fetched before";
+                return Some((reason.to_owned(), true));
+            }
+            sleep(LOOK_INTERVAL).await;
+        }
+        None
     }
 
     /// Returns whether no file has a record any more. It gives up at `end`, also if the disk hangs.
@@ -162,10 +179,10 @@ fn unserved_beside(own: &LogDir, image: &Image) -> Option<Vec<Remainder>> {
 /// Deletes the segments below the log's start. Waits for the disk.
 ///
 /// If the caller names `topics`, a partly deleted segment of another is no remainder. Kafka Streams always leaves such segments.
-fn drop_deleted(partition: &Partition, topics: &[String]) -> Option<Reason> {
+fn drop_deleted(partition: &Partition, topics: &[String], holds: &Holds) -> Option<Reason> {
     let name = Some(partition.name()).filter(|name| !name.topic.is_internal())?;
     let before = partition.log().offsets().log_start();
-    if let Err(error) = partition.apply_retention() {
+    if let Err(error) = partition.apply_retention(holds.kept_from(partition.id())) {
         return Some((format!("cannot delete segments of {name}: {error}"), true));
     }
     let (start, first) =

@@ -14,7 +14,7 @@
 //! | reads and checks | [`fetch`], `schema_check`, `record_errors`, `admission`, `producer_ids` |
 //! | observing | `metrics`, `log_events`, `health`, `compaction_report` |
 //! | partitions | `hosting` applies the metadata; `partition` is the critical section of one replica |
-//! | basics | [`error`], `options`, `trace`, `topic_metrics`, `disk_usage`, `blocking` |
+//! | basics | [`error`], `options`, `trace`, `topic_metrics`, `disk_usage`, `queue_holds`, `blocking` |
 //!
 //! `log-core` has the rules of a log, `storage` its files, and `kafka` the wire protocol. This crate ties them together and decides when a
 //! request may be answered.
@@ -63,6 +63,7 @@ mod partition;
 mod produce;
 mod producer_budget;
 mod producer_ids;
+mod queue_holds;
 mod record_errors;
 mod replication;
 mod request_ids;

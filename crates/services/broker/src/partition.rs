@@ -376,13 +376,13 @@ impl Partition {
         });
     }
 
-    /// Deletes the segments that are past retention. May wait for the disk.
-    pub(crate) fn apply_retention(&self) -> Result<(), StorageError> {
+    /// Deletes the segments that are past retention, but no record at or after `kept_from` for its age. May wait for the disk.
+    pub(crate) fn apply_retention(&self, kept_from: Offset) -> Result<(), StorageError> {
         let before = self.log.offsets().log_start();
         let (is_leader, now) =
             (self.inner.lock().replica.as_leader().is_some(), self.hub.clock().agreed_for_disks());
         if is_leader {
-            self.log.apply_retention(now)
+            self.log.apply_retention_keeping(now, kept_from)
         } else {
             self.log.apply_follower_retention(now)
         }?;

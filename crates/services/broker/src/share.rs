@@ -9,6 +9,7 @@ use bytes::BytesMut;
 use thalweg_env::Clock;
 use thalweg_kafka::{Request, Response};
 use thalweg_metadata_core::ConfigResource;
+use thalweg_metadata_core::config::queue::TAKES_LETTERS_CONFIG;
 use thalweg_metadata_core::config::value_of_group;
 use thalweg_metadata_feed::Feed;
 use thalweg_panics::essential;
@@ -29,8 +30,6 @@ use crate::error::{FetchError, NotCurrent, NotLeading};
 use crate::fetch::{FetchCall, FetchPartition, Replicas, await_records, list_offset, readable_end};
 use crate::partition::Partition;
 
-/// The topic config without which no group may write its dead letters there.
-const DEAD_LETTERS_ENABLED: &str = "errors.deadletterqueue.group.enable";
 /// The timeout is long because a dead letter that has timed out may still be committed, and the retry is then a duplicate.
 const DEAD_LETTER_TIME_MAX: Duration = Duration::from_secs(300);
 /// The most attempts at one remote read. Each attempt waits for `remote.fetch.max.wait.ms`.
@@ -61,6 +60,7 @@ impl Broker {
                 )),
             }
         });
+        self.session.hub.queue_holds.connect(self.share_partitions.clone());
     }
 
     fn peers(&self) -> Result<&Peers, ShareError> {
@@ -190,14 +190,14 @@ impl Host for BrokerHost {
         let (brokers, image) = (Arc::clone(&self.broker()?.peers()?.brokers), self.feed.image());
         let Some(found) = image.topic(topic.as_str()) else {
             let message = format!(
-                "the dead-letter topic {topic} does not exist: create it with {DEAD_LETTERS_ENABLED}=true"
+                "the dead-letter topic {topic} does not exist: create it with {TAKES_LETTERS_CONFIG}=true"
             );
             return Err(ShareError::new(ErrorCode::UnknownTopicOrPartition, message));
         };
-        if image.config(&ConfigResource::Topic(found.id), DEAD_LETTERS_ENABLED) != Some("true") {
+        if image.config(&ConfigResource::Topic(found.id), TAKES_LETTERS_CONFIG) != Some("true") {
             return Err(ShareError::new(
                 ErrorCode::InvalidConfig,
-                format!("the dead-letter topic {topic} needs {DEAD_LETTERS_ENABLED}=true"),
+                format!("the dead-letter topic {topic} needs {TAKES_LETTERS_CONFIG}=true"),
             ));
         }
         let call = ProduceCall {

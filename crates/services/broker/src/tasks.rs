@@ -203,6 +203,7 @@ impl Tasks {
         let retaining = retention::retain(
             events,
             Arc::clone(&log_dir),
+            Arc::clone(&session.hub),
             session.feed.clone(),
             options.retention_check_interval,
         );

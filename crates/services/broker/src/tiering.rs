@@ -18,7 +18,7 @@ use thalweg_metadata_feed::Feed;
 use thalweg_panics::critical;
 use thalweg_tiered_storage::TieredStorage;
 use thalweg_tiered_storage_core::replica::LocalRetention;
-use thalweg_types::{ClusterId, LeaderEpoch};
+use thalweg_types::{ClusterId, LeaderEpoch, Offset};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -202,7 +202,8 @@ impl TieringTask {
         }
         if log.offsets().log_start() > before {
             let partition = Arc::clone(partition);
-            blocking(move || partition.apply_retention()).await?;
+            // The log of a tiered topic has no retention by age.
+            blocking(move || partition.apply_retention(Offset::ZERO)).await?;
         }
         Ok(())
     }

@@ -36,11 +36,23 @@ fn plan(
     config: &LogConfig,
     now: Timestamp,
 ) -> Plan {
-    super::plan(segments, offsets, config, AgreedTime::assumed(now))
+    super::plan(segments, offsets, config, AgreedTime::assumed(now), Offset::MAX)
 }
 
 fn deleted(plan: &Plan) -> Vec<(i64, Reason)> {
     plan.delete.iter().map(|expired| (expired.base_offset.0, expired.reason)).collect()
+}
+
+#[test]
+fn kept_records_are_deleted_by_size_and_by_the_log_start_but_not_by_age() {
+    let reasons = |kept_from, log_start, bytes| {
+        let (offsets, config) = (offsets(log_start, 30, 30), keep(Some(1_000), bytes));
+        let now = AgreedTime::assumed(NOW);
+        deleted(&super::plan(&segments(&[0, 0, 0]), &offsets, &config, now, Offset(kept_from)))
+    };
+    assert_eq!(reasons(19, 0, None), [(0, Reason::Age)]);
+    assert_eq!(reasons(20, 0, None), [(0, Reason::Age), (10, Reason::Age)]);
+    assert_eq!(reasons(0, 10, Some(100)), [(0, Reason::BelowLogStart), (10, Reason::Size)]);
 }
 
 #[test]

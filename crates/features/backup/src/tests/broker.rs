@@ -211,6 +211,7 @@ impl Site {
             is_urgent: true,
             is_whole: false,
             retention: Retention { ms: None, bytes: config.retention_bytes },
+            kept_from: Offset::MAX,
             unuploaded_bytes: 0,
             ages: Ages::assumed(Timestamp(0)),
         };

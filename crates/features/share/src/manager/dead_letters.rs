@@ -12,19 +12,13 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use thalweg_invariants::{Mutant, mutant};
-use thalweg_kafka::Response;
-use thalweg_kafka::messages::DescribeShareGroupOffsetsRequest;
-use thalweg_kafka::messages::describe_share_group_offsets::AskedGroup;
 use thalweg_panics::contained;
 use thalweg_record::{BatchBuilder, BatchError, Batches, DecompressLimits, RecordHeader, records};
 use thalweg_share_core::{DeadLetters, PendingDeadLetter, ShareConfig, ShareError};
-use thalweg_types::{
-    CompressionType, ErrorCode, GroupId, Offset, PartitionIndex, Timestamp, TopicId,
-    TopicIdPartition,
-};
+use thalweg_types::{CompressionType, ErrorCode, GroupId, Offset, Timestamp, TopicIdPartition};
 use tokio::time::{sleep, timeout};
 
-use super::loaded::{LoadedPartition, check};
+use super::loaded::{LoadedPartition, starts};
 use super::{IfMissing, ManagerInner};
 
 /// Each dead letter is written as a batch of its own, so that one that is too large does not hold up the others.
@@ -39,26 +33,14 @@ pub(super) async fn resume(
     group: &GroupId,
     partitions: &BTreeSet<TopicIdPartition>,
 ) -> Result<(), ShareError> {
-    let groups = vec![AskedGroup { group_id: group.shared().into(), topics: None }];
-    let answer =
-        manager.host.ask(group, DescribeShareGroupOffsetsRequest { groups }.into()).await?;
-    let Response::DescribeShareGroupOffsets(answer) = answer else {
-        return Err(ErrorCode::UnknownServerError.into());
-    };
-    answer.groups.iter().try_for_each(|it| check(it.error_code, it.error_message.as_deref()))?;
+    let starts = starts(manager, group).await?;
     let (config, mut result) = (&manager.host.config(group), Ok(()));
-    for topic in answer.groups.iter().flat_map(|group| &group.topics) {
-        for position in &topic.partitions {
-            let partition = PartitionIndex(position.partition_index);
-            let at = TopicIdPartition { topic_id: TopicId(topic.topic_id), partition };
-            if partitions.contains(&at) {
-                result = result.and(match manager.host.view(at, config.isolation) {
-                    Ok(view) if position.start_offset < view.end.0 => {
-                        load(manager, group, at).await
-                    }
-                    other => other.map(drop),
-                });
-            }
+    for (at, start) in starts {
+        if partitions.contains(&at) {
+            result = result.and(match manager.host.view(at, config.isolation) {
+                Ok(view) if start < view.end => load(manager, group, at).await,
+                other => other.map(drop),
+            });
         }
     }
     result

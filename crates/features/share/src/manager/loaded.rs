@@ -5,15 +5,19 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_kafka::Response;
+use thalweg_kafka::messages::describe_share_group_offsets::AskedGroup;
 use thalweg_kafka::messages::store_windows::{ChangedBlock, ChangedWindow};
-use thalweg_kafka::messages::{LoadWindowRequest, StoreWindowsRequest};
+use thalweg_kafka::messages::{
+    DescribeShareGroupOffsetsRequest, LoadWindowRequest, StoreWindowsRequest,
+};
 use thalweg_panics::contain;
 use thalweg_share_core::{
     Block, Outcomes, ShareConfig, ShareError, SharePartition, SharePartitionStatus,
 };
 use thalweg_types::coordination::Now;
 use thalweg_types::{
-    ErrorCode, GroupId, LeaderEpoch, Moment, Offset, ShareStart, TopicIdPartition, Uuid,
+    ErrorCode, GroupId, LeaderEpoch, Moment, Offset, PartitionIndex, ShareStart, TopicId,
+    TopicIdPartition, Uuid,
 };
 use tokio::sync::{self, Notify, OwnedSemaphorePermit};
 
@@ -74,6 +78,7 @@ impl LoadedPartition {
             partition: at.partition.0,
             leader_epoch: view.epoch.0,
             must_exist: if_missing == IfMissing::Fail,
+            only_reads: false,
         };
         let Response::LoadWindow(response) = host.ask(group, request.into()).await? else {
             return Err(ErrorCode::UnknownServerError.into());
@@ -273,6 +278,29 @@ pub(super) async fn store(
     }
 }
 
+/// The oldest unfinished offset of each partition in which the group has a position, as its coordinator has stored it.
+pub(super) async fn starts(
+    manager: &ManagerInner,
+    group: &GroupId,
+) -> Result<Vec<(TopicIdPartition, Offset)>, ShareError> {
+    let groups = vec![AskedGroup { group_id: group.shared().into(), topics: None }];
+    let answer =
+        manager.host.ask(group, DescribeShareGroupOffsetsRequest { groups }.into()).await?;
+    let Response::DescribeShareGroupOffsets(answer) = answer else {
+        return Err(ErrorCode::UnknownServerError.into());
+    };
+    answer.groups.iter().try_for_each(|it| check(it.error_code, it.error_message.as_deref()))?;
+    let mut starts = Vec::new();
+    for topic in answer.groups.iter().flat_map(|group| &group.topics) {
+        starts.extend(topic.partitions.iter().map(|position| {
+            let partition = PartitionIndex(position.partition_index);
+            let at = TopicIdPartition { topic_id: TopicId(topic.topic_id), partition };
+            (at, Offset(position.start_offset))
+        }));
+    }
+    Ok(starts)
+}
+
 pub(super) async fn first_position(
     manager: &ManagerInner,
     at: TopicIdPartition,
@@ -310,7 +338,7 @@ fn store_entry(
     }
 }
 
-pub(super) fn check(code: i16, message: Option<&str>) -> Result<(), ShareError> {
+fn check(code: i16, message: Option<&str>) -> Result<(), ShareError> {
     match (ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError), message) {
         (ErrorCode::None, _) => Ok(()),
         (code, Some(message)) => Err(ShareError::new(code, message)),

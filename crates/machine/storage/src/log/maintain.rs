@@ -28,8 +28,17 @@ impl Log {
     /// As the leader: deletes the segments that retention no longer keeps, and ends the active one when it is past its age. May wait for the
     /// disk. Their files go after the next checkpoint.
     pub fn apply_retention(&self, now: AgreedTime) -> Result<Retained, StorageError> {
+        self.apply_retention_keeping(now, Offset::MAX)
+    }
+
+    /// The same, but no record at or after `kept_from` is deleted for its age.
+    pub fn apply_retention_keeping(
+        &self,
+        now: AgreedTime,
+        kept_from: Offset,
+    ) -> Result<Retained, StorageError> {
         self.usable()?;
-        self.retain(&|core| core.plan_retention(now), now)
+        self.retain(&|core| core.plan_retention_keeping(now, kept_from), now)
     }
 
     /// The same on any other replica, which deletes only the segments below the log start (W5).

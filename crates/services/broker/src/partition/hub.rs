@@ -30,6 +30,7 @@ use tokio::sync::watch;
 
 use super::Partition;
 use super::first_batches::RefusedBatches;
+use crate::queue_holds::QueueHolds;
 use crate::topic_metrics::TopicMetrics;
 use crate::trace::SlowTrace;
 use deadlines::Deadlines;
@@ -65,6 +66,7 @@ pub(crate) struct PartitionHub {
     pub(crate) tiered_storage: Option<TieredStorage>,
     /// Set when the broker has its peers.
     pub(crate) backups: watch::Sender<Weak<Backups>>,
+    pub(crate) queue_holds: QueueHolds,
     /// For the compaction of remote logs.
     pub(crate) cleaner: Mutex<CleanerConfig>,
     /// Partitions that have got a remote log, and need a task for it.
@@ -113,6 +115,7 @@ impl PartitionHub {
             log_starts: Mailbox::default(),
             tiered_storage,
             backups: watch::Sender::default(),
+            queue_holds: QueueHolds::default(),
             cleaner: Mutex::default(),
             awaiting_tiering_task: Mailbox::default(),
             remote_log_proposals: Proposer::default(),

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use thalweg_metadata_core::{ConfigResource, Image};
+use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Feed;
 use thalweg_share::SharePartitionManager;
-use thalweg_share_core::ShareConfig;
 use thalweg_types::{GroupId, LeaderEpoch, NodeId, OFFSETS_TOPIC, TopicIdPartition};
+
+use crate::queue_holds::groups_with_dead_letters;
 
 /// The pause between two scans of the metadata, each of which visits every partition.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -20,7 +21,10 @@ pub(super) async fn resume(node: NodeId, feed: Feed, share_partitions: SharePart
         let image = feed.image();
         let groups = groups_with_dead_letters(&image);
         to_resume.retain(|group, _| groups.contains(group));
-        if !groups.is_empty() {
+        // Without that topic no group has any state, and a call to a coordinator would create it.
+        if !groups.is_empty() && image.topic(OFFSETS_TOPIC).is_some() {
+            // A restore brings the partitions back before the groups' positions, so they all count as new until it is finished.
+            let is_restoring = image.restoration().is_some_and(|it| !it.is_finished);
             let before = std::mem::replace(&mut led, led_by(node, &image));
             let new = led.iter().filter(|(at, epoch)| before.get(at) != Some(epoch));
             let new: Vec<_> = new.map(|(at, _)| *at).collect();
@@ -33,6 +37,9 @@ pub(super) async fn resume(node: NodeId, feed: Feed, share_partitions: SharePart
                     partitions.clear();
                 }
             }
+            if is_restoring {
+                led.clear();
+            }
             tokio::time::sleep(PAUSE).await;
         }
         drop(image);
@@ -40,17 +47,6 @@ pub(super) async fn resume(node: NodeId, feed: Feed, share_partitions: SharePart
             return;
         }
     }
-}
-
-/// Returns no groups while the offsets topic does not exist. No group has any state then, and a call to a coordinator would create the
-/// topic.
-fn groups_with_dead_letters(image: &Image) -> BTreeSet<GroupId> {
-    let has_dead_letters = |group: &&GroupId| {
-        let resource = ConfigResource::Group((*group).clone());
-        image.topic(OFFSETS_TOPIC).is_some()
-            && ShareConfig::of(|name| image.config(&resource, name)).dead_letters.is_some()
-    };
-    image.configured_groups().filter(has_dead_letters).cloned().collect()
 }
 
 fn led_by(node: NodeId, image: &Image) -> BTreeMap<TopicIdPartition, LeaderEpoch> {

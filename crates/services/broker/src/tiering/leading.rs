@@ -27,6 +27,9 @@ const OBJECT_BYTES: u64 = 32 << 20;
 /// period. Without a limit, `local.retention.bytes=0` would cost two requests for every batch.
 const EARLY_UPLOADS_MAX: u32 = 8;
 
+/// The partitions of a broker share the coordinators' answers about queues for this long.
+const HOLDS_AGE_MAX: Duration = Duration::from_secs(10);
+
 /// What a leader remembers during one epoch.
 pub(super) struct Leadership {
     pub(super) epoch: LeaderEpoch,
@@ -63,7 +66,7 @@ impl TieringTask {
             let _ = answer.send(done.map_err(|error| error.to_string()));
             partition.remote_log_changes.send_replace(());
             Ok(())
-        } else if let Some(start) = self.moved_start(partition, view) {
+        } else if let Some(start) = self.moved_start(partition, view).await {
             let moved = RemoteLog { revision: remote_log.revision + 1, start, ..remote_log };
             partition.commit_remote_log(leader.epoch, moved).await.map_err(Failure::from)
         } else {
@@ -78,14 +81,32 @@ impl TieringTask {
     }
 
     /// The start to commit for a remote log without records. The first fact comes before any object, so that garbage collection knows the folder.
-    fn moved_start(&self, partition: &Partition, view: &TieringView) -> Option<Offset> {
+    async fn moved_start(&self, partition: &Partition, view: &TieringView) -> Option<Offset> {
         let (remote_log, now) = (
             Some(view.remote_log).filter(|it| !it.has_records())?,
             self.broker.clock.agreed_for_disks(),
         );
-        let start = partition.log().inspect(|log| retained_start(log, view.policy.retention, now));
+        let retained = |kept_from| {
+            partition
+                .log()
+                .inspect(|log| retained_start(log, view.policy.retention, now, kept_from))
+        };
+        let mut start = retained(Offset::MAX);
+        if start > remote_log.start {
+            start = retained(self.kept_from(partition, view).await);
+        }
         (remote_log.revision == 0 || start > remote_log.start)
             .then_some(start.max(remote_log.start))
+    }
+
+    /// The offset from which queues keep the partition's records from expiring.
+    async fn kept_from(&self, partition: &Partition, view: &TieringView) -> Offset {
+        if view.policy.retention.ms.is_none() {
+            return Offset::MAX;
+        }
+        let broker = &self.broker;
+        let age_max = broker.retention_interval.min(HOLDS_AGE_MAX);
+        broker.hub.queue_holds.read(&broker.feed, age_max).await.kept_remotely_from(partition.id())
     }
 
     pub(super) async fn upload(
@@ -130,6 +151,7 @@ impl TieringTask {
         };
         let retains = remote_log.manifest.is_some() && leadership.retained.is_none_or(is_due);
         if uploads || retains {
+            let kept_from = self.kept_from(partition, view).await;
             let (tiered_storage, turn) = turn(broker, &self.turns).await?;
             let is_first = remote_log.manifest.is_none();
             broker.check_claim(if is_first { Duration::ZERO } else { CLAIM_CHECK_AGE_MAX }).await?;
@@ -142,6 +164,7 @@ impl TieringTask {
                 is_urgent,
                 is_whole,
                 retention: policy.retention,
+                kept_from,
                 unuploaded_bytes,
                 ages: log.inspect(|log| Ages::of(log, broker.clock.agreed())),
             });
@@ -222,9 +245,10 @@ fn retained_start(
     log: &PartitionLog,
     Retention { ms, bytes }: Retention,
     now: AgreedTime,
+    kept_from: Offset,
 ) -> Offset {
     let config = LogConfig { retention_ms: ms, retention_bytes: bytes, ..log.config().clone() };
-    let plan = retention::plan(log.segments(), &log.offsets(), &config, now);
+    let plan = retention::plan(log.segments(), &log.offsets(), &config, now, kept_from);
     let expired = log.segments()[..plan.delete.len()].last();
     expired.map_or(Offset::ZERO, |last| last.next_offset).max(log.offsets().log_start())
 }

@@ -53,8 +53,13 @@ pub(super) fn object(input: &[u8]) {
             let _ = manifest.producers();
             let retention = Retention { ms: Some(1_000), bytes: Some(300) };
             let (start, bytes) = (manifest.start(), manifest.bytes());
-            let mut expiry =
-                Expiry { retention, ages: Ages::assumed(Timestamp(1_010)), start, bytes };
+            let mut expiry = Expiry {
+                retention,
+                ages: Ages::assumed(Timestamp(1_010)),
+                kept_from: manifest.end,
+                start,
+                bytes,
+            };
             manifest.expire(&mut expiry);
             assert!((start..=manifest.end).contains(&expiry.start));
         }
