@@ -38,6 +38,8 @@ pub enum Request {
         leader_epoch: LeaderEpoch,
         must_exist: bool,
     },
+    /// Returns a share-partition as it is stored, and changes nothing.
+    Read(TopicIdPartition),
     Store(Vec<Store>),
     DescribeOffsets,
     /// Sets new frontiers. All records below them are finished, except those that are waiting for their dead letter. Creates the group if

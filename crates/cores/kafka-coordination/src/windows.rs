@@ -1,4 +1,4 @@
-//! The two calls by which leaders load and store share-partitions (*windows* on the wire) at a group's coordinator. No client can make them.
+//! The two calls by which leaders and backups load and store share-partitions (*windows* on the wire) at a group's coordinator. No client can make them.
 
 use thalweg_group_core::share::{Request, Response, Store};
 use thalweg_kafka_codec::messages::load_window::LoadedBlock;
@@ -16,10 +16,12 @@ use crate::{Cores, To};
 
 impl<C: Cores> To<'_, C> {
     pub(crate) async fn load_window(self, request: LoadWindowRequest) -> LoadWindowResponse {
-        let load = Request::Load {
-            at: place(request.topic_id, request.partition),
-            leader_epoch: LeaderEpoch(request.leader_epoch),
-            must_exist: request.must_exist,
+        let at = place(request.topic_id, request.partition);
+        let load = if request.only_reads {
+            Request::Read(at)
+        } else {
+            let leader_epoch = LeaderEpoch(request.leader_epoch);
+            Request::Load { at, leader_epoch, must_exist: request.must_exist }
         };
         match self.ask_share(&request.group_id, load).await {
             Ok(Response::Loaded(head, blocks)) => LoadWindowResponse {

@@ -1,6 +1,7 @@
 //! What backups need from the other nodes.
 
 mod groups;
+mod queues;
 mod schemas;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use thalweg_metadata_feed::Feed;
 use thalweg_proto::internal::broker::v1::{MendArchivesRequest, ProbeBucketRequest};
 use thalweg_routes::{BrokerPort, CoordinatorPort, OffsetQuery};
 use thalweg_rpc::Error;
+use thalweg_share_core::Changes;
 use thalweg_types::{
     BackupName, ClusterId, ErrorCode, IsolationLevel, LogIndex, NodeId, Offset, TopicPartition,
 };
@@ -93,6 +95,8 @@ pub struct GroupOffset<Partition> {
     /// `LOG_START` in an added partition in which the group has committed nothing.
     pub offset: Offset,
     pub metadata: String,
+    /// A share group's whole progress. Without it, no record from `offset` on counts as finished.
+    pub share_partition: Option<Changes>,
 }
 
 /// Stands for the first record of a partition, wherever the backup has it. Release 0.5.0 would restore it as no offset.
@@ -143,7 +147,7 @@ impl Cluster for Routed {
 
     async fn offsets(&self, group: &Group) -> Result<Vec<GroupOffset<TopicPartition>>, Error> {
         if group.is_share_group {
-            groups::starts(self, &group.id).await
+            queues::read(self, &group.id).await
         } else {
             groups::committed(self, &group.id).await
         }
@@ -155,7 +159,7 @@ impl Cluster for Routed {
         offsets: &[GroupOffset<TopicPartition>],
     ) -> Result<(), Error> {
         if group.is_share_group {
-            groups::set_starts(self, &group.id, offsets).await
+            queues::write(self, &group.id, offsets).await
         } else {
             groups::commit(self, &group.id, offsets).await
         }

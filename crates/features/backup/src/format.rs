@@ -13,6 +13,7 @@ use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::DecodeError;
 use thalweg_metadata_feed::codec::{apply_facts, facts_to_proto, uuid_from_proto, uuid_to_proto};
 use thalweg_proto::internal::backup::v1 as proto;
+use thalweg_share_core::{Block, Changes};
 use thalweg_types::{
     BackupName, ClusterId, Offset, PartitionIndex, Timestamp, TopicId, TopicIdPartition, Uuid,
 };
@@ -116,6 +117,7 @@ fn body_to_proto(body: &Body) -> proto::Body {
         partition: it.at.partition.0,
         offset: it.offset.0,
         metadata: it.metadata.clone(),
+        share_partition: it.share_partition.as_ref().map(share_partition_to_proto),
     };
     let groups = body.groups.iter().map(|(group, offsets)| proto::Group {
         id: group.id.clone(),
@@ -137,7 +139,8 @@ fn body_from_proto(body: proto::Body) -> Result<Body, DecodeError> {
     let offset = |it: proto::GroupOffset| {
         let topic_id = TopicId(uuid_from_proto("topic_id", &it.topic_id)?);
         let at = TopicIdPartition { topic_id, partition: PartitionIndex(it.partition) };
-        Ok(GroupOffset { at, offset: Offset(it.offset), metadata: it.metadata })
+        let share_partition = it.share_partition.map(share_partition_from_proto).transpose()?;
+        Ok(GroupOffset { at, offset: Offset(it.offset), metadata: it.metadata, share_partition })
     };
     let groups = body.groups.into_iter().map(|proto::Group { id, is_share_group, offsets }| {
         let offsets: Result<_, DecodeError> = offsets.into_iter().map(offset).collect();
@@ -149,4 +152,19 @@ fn body_from_proto(body: proto::Body) -> Result<Body, DecodeError> {
         schemas: body.schemas.into_iter().map(|it| (it.key, it.value)).collect(),
         gaps: body.gaps,
     })
+}
+
+fn share_partition_to_proto(Changes { frontier, blocks }: &Changes) -> proto::SharePartition {
+    let blocks = blocks
+        .iter()
+        .map(|(index, block)| proto::ShareBlock { index: *index, runs: block.encode() });
+    proto::SharePartition { frontier: frontier.0, blocks: blocks.collect() }
+}
+
+fn share_partition_from_proto(stored: proto::SharePartition) -> Result<Changes, DecodeError> {
+    let blocks =
+        stored.blocks.iter().map(|it| Block::decode(&it.runs).map(|runs| (it.index, runs)));
+    let blocks = blocks.collect::<Result<Vec<_>, _>>();
+    let blocks = blocks.map_err(|error| DecodeError::Malformed(error.to_string()))?;
+    Ok(Changes { frontier: Offset(stored.frontier), blocks })
 }

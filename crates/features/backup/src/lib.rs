@@ -1,7 +1,7 @@
 //! Backups, garbage collection and restores. Every broker with a bucket has this code, and the live one with the lowest id runs the *backup
 //! task*.
 //!
-//! A backup is one small object: the metadata, the groups' offsets and the schemas. The records are in the remote logs that it leads to.
+//! A backup is one small object: the metadata, the groups' offsets, the queues' unfinished jobs and the schemas. The records are in the remote logs that it leads to.
 //!
 //! ```text
 //!  Begin ─► groups' offsets ─► high watermarks ─► Upload ─► the remote logs reach them ─► metadata ─► schemas ─► put ─► Store

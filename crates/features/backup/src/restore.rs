@@ -6,6 +6,7 @@
 
 mod choice;
 mod facts;
+mod queues;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -51,6 +52,7 @@ impl Backups {
         let (head, body) = self.read(source, chosen.name).await?;
         let backup = Some(catalogue::described(&head, chosen.bytes, false));
         let mut plan = proto::RestoreClusterResponse { backup, warnings, ..plan(&body, &here) };
+        plan.warnings.extend(shortened(queues::warnings(&body)));
         let is_finished = begun.is_some_and(|it| it.is_finished);
         let deleted = facts::deleted_here(&body.image, &here, is_finished);
         if is_finished && !deleted.is_empty() {
@@ -260,7 +262,9 @@ impl Backups {
             let offset = if it.offset == LOG_START { log.start } else { it.offset };
             let offset = offset.min(log.next_offset());
             let at = TopicPartition { topic, partition: it.at.partition };
-            Some(GroupOffset { at, offset, metadata: it.metadata.clone() })
+            let share_partition =
+                it.share_partition.as_ref().map(|it| queues::below(it, log.next_offset()));
+            Some(GroupOffset { at, offset, metadata: it.metadata.clone(), share_partition })
         });
         let mut lacking: Vec<_> = lowered.collect();
         if !lacking.is_empty() {

@@ -129,11 +129,12 @@ impl Backups {
         let listed = listed.inspect_err(|error| gaps.push(format!("all groups' offsets: {error}")));
         let read = stream::iter(listed.unwrap_or_default())
             .map(|group| async move { (patiently(end, || cluster.offsets(&group)).await, group) });
-        let by_id = |GroupOffset { at, offset, metadata }: GroupOffset<TopicPartition>| {
-            let topic_id = begun.topic(at.topic.as_str())?.id;
-            let at = TopicIdPartition { topic_id, partition: at.partition };
-            Some(GroupOffset { at, offset, metadata })
-        };
+        let by_id =
+            |GroupOffset { at, offset, metadata, share_partition }: GroupOffset<TopicPartition>| {
+                let topic_id = begun.topic(at.topic.as_str())?.id;
+                let at = TopicIdPartition { topic_id, partition: at.partition };
+                Some(GroupOffset { at, offset, metadata, share_partition })
+            };
         let (mut read, mut groups) = (read.buffered(CALLS_AT_ONCE), Vec::new());
         while let Some((offsets, group)) = read.next().await {
             match offsets {
@@ -233,7 +234,12 @@ pub(crate) fn start_late_partitions(
         let (Some(before), Some(after)) = (count(begun), count(ended)) else { continue };
         let late =
             (before..after).map(|it| TopicIdPartition { topic_id, partition: PartitionIndex(it) });
-        let start = |at| GroupOffset { at, offset: LOG_START, metadata: String::new() };
+        let start = |at| GroupOffset {
+            at,
+            offset: LOG_START,
+            metadata: String::new(),
+            share_partition: None,
+        };
         offsets.extend(late.filter(|at| !known.contains(at)).map(start));
     }
 }

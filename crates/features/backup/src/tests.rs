@@ -28,6 +28,7 @@ use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::restore_cluster_request::Choice;
 use thalweg_proto::internal::broker::v1::{MendArchivesRequest, ProbeBucketRequest};
 use thalweg_rpc::Error as RpcError;
+use thalweg_share_core::Changes;
 use thalweg_tiered_storage::{Names, Sizes, TieredStorage};
 use thalweg_types::{
     BackupName, ClusterId, DirId, ErrorCode, IncarnationId, LeaderEpoch, NodeId, Offset,
@@ -348,6 +349,9 @@ impl Cluster for Arc<Nodes> {
                 at: at.clone(),
                 offset: Offset(*offset),
                 metadata: "note".to_owned(),
+                share_partition: group
+                    .is_share_group
+                    .then(|| Changes { frontier: Offset(*offset), blocks: Vec::new() }),
             })
             .collect()
         })

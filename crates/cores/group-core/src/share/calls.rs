@@ -30,7 +30,10 @@ impl Groups {
             }
             Request::Load { must_exist, .. } => !must_exist,
             Request::AlterOffsets(_) => true,
-            Request::Store(_) | Request::DescribeOffsets | Request::DeleteOffsets(_) => false,
+            Request::Read(_)
+            | Request::Store(_)
+            | Request::DescribeOffsets
+            | Request::DeleteOffsets(_) => false,
         };
         if creates && !self.groups.contains(id) && !self.offsets.has(id) {
             self.create_share_group(id, step)?;
@@ -52,6 +55,7 @@ impl Groups {
                 Refusal::new(ErrorCode::GroupIdNotFound, "the group has not read the partition"),
             ),
             Request::Load { at, leader_epoch, .. } => group.load(at, leader_epoch, fresh, step),
+            Request::Read(at) => Ok(group.read(at)),
             Request::Store(stores) => Ok(Response::Codes(
                 stores.into_iter().map(|store| group.store(store, step)).collect(),
             )),

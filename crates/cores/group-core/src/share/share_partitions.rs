@@ -86,10 +86,12 @@ impl Group {
         let head = Head { id, leader_epoch, sequence: 0, ..before };
         self.emit(step, ShareRecord::Head(at, Some(head)));
         self.note_name(at.topic_id, step);
-        Ok(Response::Loaded(
-            head,
-            self.blocks(at).map(|(index, block)| (*index, block.clone())).collect(),
-        ))
+        Ok(self.read(at))
+    }
+
+    pub(super) fn read(&self, at: TopicIdPartition) -> Response {
+        let blocks = self.blocks(at).map(|(index, block)| (*index, block.clone()));
+        Response::Loaded(self.head(at), blocks.collect())
     }
 
     /// The blocks go first: the new frontier would finish the records that they lack.

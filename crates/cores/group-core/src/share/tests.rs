@@ -134,6 +134,15 @@ fn progress_never_expires_and_changes_by_hand_only_without_members() {
 }
 
 #[test]
+fn a_read_of_a_share_partition_writes_nothing() {
+    let mut world = World::new(&[("t", 1)]);
+    assert_eq!(world.share(Request::Read(AT)), Err(ErrorCode::GroupIdNotFound));
+    let (head, length) = (world.load(0, false).unwrap(), world.log.len());
+    assert_eq!(world.share(Request::Read(AT)), Ok(Response::Loaded(head, Vec::new())));
+    assert_eq!(world.log.len(), length);
+}
+
+#[test]
 fn the_share_partitions_of_a_deleted_topic_are_removed() {
     let mut world = World::new(&[("t", 1)]);
     world.share(Request::AlterOffsets(vec![(AT, Offset(7))])).unwrap();

@@ -5,9 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::try_join_all;
 use thalweg_client_core::added;
 use thalweg_kafka::messages::{
-    AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, ListGroupsRequest,
-    OffsetCommitRequest, OffsetFetchRequest, alter_share_group_offsets as alter,
-    describe_share_group_offsets as describe, offset_commit, offset_fetch,
+    ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest, offset_commit, offset_fetch,
 };
 use thalweg_kafka::{Request, Response};
 use thalweg_metadata_core::{Coordinator, Image};
@@ -26,7 +24,7 @@ const LIST_VERSION: i16 = 5;
 /// The last version of the offset requests that identifies topics by name.
 const OFFSETS_VERSION: i16 = 9;
 
-type Offsets = Vec<GroupOffset<TopicPartition>>;
+pub(super) type Offsets = Vec<GroupOffset<TopicPartition>>;
 
 /// A coordinator lists the groups of the partitions that it serves, and does not mention other partitions. So the list is complete only if
 /// every partition was served before it was made, and none has moved since.
@@ -99,23 +97,6 @@ pub(super) async fn committed(cluster: &Routed, group: &str) -> Result<Offsets, 
     Ok(offsets)
 }
 
-pub(super) async fn starts(cluster: &Routed, group: &str) -> Result<Offsets, Error> {
-    let groups = vec![describe::AskedGroup { group_id: group.into(), topics: None }];
-    let answer = ask(cluster, group, DescribeShareGroupOffsetsRequest { groups }.into(), 0).await?;
-    let Response::DescribeShareGroupOffsets(mut answer) = answer else { return Err(unexpected()) };
-    let found = answer.groups.pop().ok_or_else(unexpected)?;
-    check_group(found.error_code)?;
-    let mut offsets = Vec::new();
-    for topic in found.topics {
-        for it in topic.partitions {
-            check(it.error_code)?;
-            let start = (it.start_offset >= 0).then_some(Offset(it.start_offset));
-            offsets.extend(offset(&topic.topic_name, it.partition_index, start, String::new()));
-        }
-    }
-    Ok(offsets)
-}
-
 /// Commits the offsets without leader epochs, because an offset that the restore has lowered has none.
 pub(super) async fn commit(
     cluster: &Routed,
@@ -141,27 +122,6 @@ pub(super) async fn commit(
     answer.topics.iter().flat_map(|it| &it.partitions).try_for_each(|it| check(it.error_code))
 }
 
-pub(super) async fn set_starts(
-    cluster: &Routed,
-    group: &str,
-    offsets: &[GroupOffset<TopicPartition>],
-) -> Result<(), Error> {
-    let partition = |it: &GroupOffset<TopicPartition>| alter::AskedPartition {
-        partition_index: it.at.partition.0,
-        start_offset: it.offset.0,
-    };
-    let topics = by_topic(offsets).map(|(name, its)| alter::AskedTopic {
-        topic_name: name.into(),
-        partitions: its.iter().map(partition).collect(),
-    });
-    let request =
-        AlterShareGroupOffsetsRequest { group_id: group.into(), topics: topics.collect() };
-    let answer = ask(cluster, group, request.into(), 0).await?;
-    let Response::AlterShareGroupOffsets(answer) = answer else { return Err(unexpected()) };
-    check(answer.error_code)?;
-    answer.responses.iter().flat_map(|it| &it.partitions).try_for_each(|it| check(it.error_code))
-}
-
 fn by_topic(
     offsets: &[GroupOffset<TopicPartition>],
 ) -> impl Iterator<Item = (&str, &[GroupOffset<TopicPartition>])> {
@@ -169,7 +129,7 @@ fn by_topic(
     runs.map(|run| (run[0].at.topic.as_str(), run))
 }
 
-fn offset(
+pub(super) fn offset(
     topic: &str,
     partition: i32,
     offset: Option<Offset>,
@@ -177,10 +137,10 @@ fn offset(
 ) -> Option<GroupOffset<TopicPartition>> {
     let at =
         TopicPartition { topic: TopicName::new(topic).ok()?, partition: PartitionIndex(partition) };
-    Some(GroupOffset { at, offset: offset?, metadata })
+    Some(GroupOffset { at, offset: offset?, metadata, share_partition: None })
 }
 
-async fn ask(
+pub(super) async fn ask(
     cluster: &Routed,
     group: &str,
     request: Request,
@@ -194,11 +154,11 @@ fn client() -> ClientRef {
 }
 
 /// A group that does not exist has no offsets.
-fn check_group(code: i16) -> Result<(), Error> {
+pub(super) fn check_group(code: i16) -> Result<(), Error> {
     if code == ErrorCode::GroupIdNotFound.code() { Ok(()) } else { check(code) }
 }
 
-fn check(code: i16) -> Result<(), Error> {
+pub(super) fn check(code: i16) -> Result<(), Error> {
     match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => Ok(()),
         ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup => {
@@ -208,6 +168,6 @@ fn check(code: i16) -> Result<(), Error> {
     }
 }
 
-fn unexpected() -> Error {
+pub(super) fn unexpected() -> Error {
     Error::new(ErrorCode::UnknownServerError, "the coordinator returned an unexpected response")
 }

@@ -210,7 +210,8 @@ async fn a_group_starts_at_the_beginning_of_a_partition_that_is_added_during_the
         validate_only: false,
     };
     site.nodes.apply(begun.decide_create_partitions(&request, 7, &policy()).records);
-    let mut offsets = vec![GroupOffset { at, offset: Offset(4), metadata: String::new() }];
+    let mut offsets =
+        vec![GroupOffset { at, offset: Offset(4), metadata: String::new(), share_partition: None }];
     crate::take::start_late_partitions(&mut offsets, &begun, &site.image());
     let found: Vec<_> = offsets.iter().map(|it| (it.at.partition.0, it.offset)).collect();
     assert_eq!(found, [(0, Offset(4)), (1, crate::cluster::LOG_START)]);
