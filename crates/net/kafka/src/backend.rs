@@ -15,6 +15,7 @@ use crate::codec::KafkaString;
 use crate::fetch::Hurry;
 use crate::messages::{ApiKey, Request, Response};
 use crate::permit::Permit;
+use crate::recall::Recalls;
 use crate::throttle::Answering;
 
 /// The client, connection and listener of a request. Cheap to clone.
@@ -113,6 +114,11 @@ pub trait Backend: Send + Sync + 'static {
         false
     }
 
+    /// Where the listener enters the connections that have unsent responses, if the backend needs to recall them.
+    fn recalls(&self) -> Option<&Recalls> {
+        None
+    }
+
     /// Answers one request. Requests of one connection are handled one after another, except that Produce overlaps with Produce and
     /// OffsetCommit with OffsetCommit. Those are first polled in the order of their arrival and must fix their order before the first `await`.
     fn handle(
@@ -131,6 +137,8 @@ pub(crate) trait DynBackend: Send + Sync {
 
     fn is_short_of_memory(&self) -> bool;
 
+    fn recalls(&self) -> Option<&Recalls>;
+
     fn handle(self: Arc<Self>, context: RequestContext, request: Request) -> Answering;
 }
 
@@ -145,6 +153,10 @@ impl<B: Backend> DynBackend for B {
 
     fn is_short_of_memory(&self) -> bool {
         Backend::is_short_of_memory(self)
+    }
+
+    fn recalls(&self) -> Option<&Recalls> {
+        Backend::recalls(self)
     }
 
     fn handle(self: Arc<Self>, context: RequestContext, request: Request) -> Answering {

@@ -16,6 +16,7 @@ pub mod fetch;
 pub mod fuzzing;
 pub mod listener;
 mod permit;
+mod recall;
 pub mod throttle;
 
 pub use api::{ApiRange, ApiTable, VersionRange};
@@ -25,4 +26,5 @@ pub use backend::{
 pub use codec::{DecodeError, EncodeError, KafkaString, Reader, Segments, Writer};
 pub use messages::{ApiKey, Message, Request, Response, ServedBy};
 pub use permit::{Permit, TopicRights};
+pub use recall::Recalls;
 pub use thalweg_kafka_codec::{Reason, Refused, codec, consumer_protocol, messages, served_by};

@@ -8,7 +8,9 @@ use thalweg_broker as broker;
 use thalweg_controller_client::{ControllerClient, NodeSession, SessionOptions};
 use thalweg_coordinator::{Coordinator, CoordinatorOptions, KafkaBackend, Metrics, Parts};
 use thalweg_group_core::{Assignor, GroupConfig, Migration};
-use thalweg_kafka::{ApiTable, Backend, Features, Reply, Request, RequestContext, Response};
+use thalweg_kafka::{
+    ApiTable, Backend, Features, Recalls, Reply, Request, RequestContext, Response,
+};
 use thalweg_metadata_core::{Endpoint, NodeRole, StaticConfigs};
 use thalweg_metadata_feed::Feed;
 use thalweg_routes::{ClientRef, CoordinatorPort, RoutedBrokers};
@@ -144,6 +146,10 @@ impl Backend for BothBackends {
 
     fn is_short_of_memory(&self) -> bool {
         self.broker.is_short_of_memory()
+    }
+
+    fn recalls(&self) -> Option<&Recalls> {
+        self.broker.recalls()
     }
 
     async fn handle(self: &Arc<Self>, context: RequestContext, request: Request) -> Reply {

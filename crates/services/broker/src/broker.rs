@@ -59,6 +59,7 @@ pub struct Broker {
     pub(crate) metrics: Metrics,
     pub(crate) log_dir: Arc<LogDir>,
     pub(crate) strays: Arc<Strays>,
+    pub(crate) recalls: thalweg_kafka::Recalls,
     /// Held by the thread that makes a storage report.
     pub(crate) report_turn: Arc<tokio::sync::Mutex<()>>,
     pub(crate) tasks: Tasks,

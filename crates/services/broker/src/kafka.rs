@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use thalweg_env::Random;
 use thalweg_kafka::{
-    ApiKey, ApiTable, Backend, Features, Reply, Request, RequestContext, served_by,
+    ApiKey, ApiTable, Backend, Features, Recalls, Reply, Request, RequestContext, served_by,
 };
 use thalweg_kafka_cluster as kafka_cluster;
 use thalweg_routes::{CoordinatorPort, Relay};
@@ -79,6 +79,10 @@ impl Backend for KafkaBackend {
 
     fn is_short_of_memory(&self) -> bool {
         self.readers.memory.is_short()
+    }
+
+    fn recalls(&self) -> Option<&Recalls> {
+        Some(&self.broker.recalls)
     }
 
     async fn handle(self: &Arc<Self>, context: RequestContext, request: Request) -> Reply {

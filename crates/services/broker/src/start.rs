@@ -197,6 +197,7 @@ impl Broker {
             metrics,
             log_dir,
             strays,
+            recalls: thalweg_kafka::Recalls::default(),
             report_turn: Arc::default(),
             tasks,
             session,

@@ -10,6 +10,7 @@ use super::{Fault, Faults};
 use crate::api::ApiTable;
 use crate::backend::{Backend, Features, Reply, RequestContext};
 use crate::messages::{FetchResponse, Request, Response};
+use crate::recall::Recalls;
 
 pub struct Faulty<B> {
     backend: Arc<B>,
@@ -99,6 +100,10 @@ impl<B: Backend> Backend for Faulty<B> {
 
     fn is_short_of_memory(&self) -> bool {
         self.backend.is_short_of_memory()
+    }
+
+    fn recalls(&self) -> Option<&Recalls> {
+        self.backend.recalls()
     }
 
     async fn handle(self: &Arc<Self>, context: RequestContext, request: Request) -> Reply {

@@ -9,7 +9,7 @@
 //! Limits: unanswered requests and their bytes, and answers that the client does not take; at a limit nothing more is read. Two more are
 //! shared by all connections: memory for requests ([`RequestMemory`](super::memory::RequestMemory)) and bytes of answers that clients do
 //! not take ([`Unsent`](super::unsent::Unsent)). A client that holds some of these while others wait and that sends or takes
-//! nothing for `stall_timeout` is closed.
+//! nothing for `stall_timeout` is closed. So is one whose answers an erasure has [recalled](crate::Recalls::recall).
 
 mod sasl;
 mod throttling;
@@ -40,6 +40,7 @@ use super::{Accepted, Shared};
 use crate::backend::Reply;
 use crate::fetch::Hurry;
 use crate::messages::{ApiKey, Request};
+use crate::recall::{Recallable, Recalls};
 use throttling::Throttling;
 
 /// Bytes of answers that may wait for the client before no further request is read.
@@ -74,6 +75,8 @@ struct Connection {
     queue: WriteQueue,
     /// What `queue` holds, as all connections together see it.
     unsent: UnsentShare,
+    /// `None` while `queue` is empty.
+    recallable: Option<Recallable>,
     /// A wait until others' clients have taken their answers.
     gate: Option<BoxFuture<'static, ()>>,
     /// False once the client has ended its side, broken the protocol, or the listener stops.
@@ -191,6 +194,7 @@ pub(super) async fn serve(
         wait: None,
         queue: WriteQueue::default(),
         unsent: UnsentShare::new(Arc::clone(&shared.unsent)),
+        recallable: None,
         gate: None,
         is_reading: true,
         client_ended: None,
@@ -244,7 +248,7 @@ impl Connection {
                 // The write side wants to be polled again for what is left; nothing is lost by doing so at once.
                 continue;
             }
-            self.unsent.set(self.queue.bytes());
+            self.note_unsent();
             if !self.is_reading && self.slots.is_empty() && self.queue.is_empty() {
                 return Poll::Ready(Ok(()));
             }
@@ -607,13 +611,23 @@ impl Connection {
         bytes
     }
 
-    /// Whether it holds something that another connection waits for.
+    fn note_unsent(&mut self) {
+        self.unsent.set(self.queue.bytes());
+        if self.queue.is_empty() {
+            self.recallable = None;
+        } else if self.recallable.is_none() {
+            self.recallable = self.shared.backend.recalls().map(Recalls::enter);
+        }
+    }
+
+    /// Whether it holds something that another connection or an erasure waits for.
     fn is_in_the_way(&self) -> bool {
         let holds_memory = self.share.bytes() > 0 && self.wait.is_none()
             || !self.queue.is_empty() && self.slots_bytes > UNCOUNTED_BYTES_MAX;
         holds_memory && self.shared.memory.is_short()
             || !self.queue.is_empty()
                 && (self.shared.unsent.is_full() || self.shared.backend.is_short_of_memory())
+            || self.recallable.as_ref().is_some_and(Recallable::is_recalled)
     }
 
     fn holds_anything(&self) -> bool {
