@@ -2,11 +2,13 @@
 //!
 //! ```text
 //!  check the permissions ─► read the topics ─► list what it costs ─► tombstones ─► erase the deleted topics
-//!     ─► compact ─► EraseDeleted, until nothing is pending ─► read the topics again
+//!     ─► compact ─► EraseDeleted, until nothing is pending ─► read the topics again ─► read the dead letters
 //! ```
 
 pub(crate) mod arguments;
+mod deletions;
 mod keys;
+mod letters;
 mod matching;
 mod reading;
 mod scope;
@@ -16,7 +18,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use thalweg_proto::admin::v1::{self as proto, Remainder};
-use thalweg_types::{Timestamp, TopicName};
+use thalweg_types::{ErrorCode, Timestamp, TopicName};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::arguments::OutputFormat;
@@ -28,6 +30,7 @@ use crate::commands::topic::arguments::Selection;
 use crate::commands::topic::compact;
 use crate::output;
 use arguments::Erase;
+use deletions::has_deleted_range;
 use keys::Wanted;
 use scope::Scope;
 use tombstones::Tombstones;
@@ -45,6 +48,9 @@ const ERASED: &str = "Erased. No file of a broker and no object in the bucket ha
 const KEPT: &str = "Records that you have not deleted are still there.";
 const NOT_FOUND: &str = "nothing was erased: no record has such a key. If its records were deleted \
                          earlier, `thalweg erase` without keys removes them from the files and the bucket";
+
+const NO_DELETION: &str = "Found no tombstone, deleted range or deleted topic. If values were deleted \
+                           earlier, no file of a broker and no object in the bucket has them.";
 
 /// One run, and what it gives up whatever its keys are.
 struct Erasure {
@@ -82,11 +88,14 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Erase) -> Result<(), F
                 ),
             )
         }
-        None if named.is_empty() => {
-            (erasure.erase_all().await?, format!("{ERASED} the deleted values. {KEPT}"))
-        }
         None => {
-            (erasure.erase_all().await?, format!("{ERASED} the deleted values of {named}. {KEPT}"))
+            let (remainders, has_deletions) = erasure.erase_all(&named).await?;
+            let claim = match named.as_str() {
+                _ if !has_deletions => format!("{NO_DELETION} {KEPT}"),
+                "" => format!("{ERASED} the deleted values. {KEPT}"),
+                _ => format!("{ERASED} the deleted values of {named}. {KEPT}"),
+            };
+            (remainders, claim)
         }
     };
     report(&remainders, &not_found, &claim, format)
@@ -105,6 +114,9 @@ impl Erasure {
         if !self.arguments.accept_data_loss || !wanted.is_any_seen() {
             for (topic, found) in &all {
                 found.doubts().for_each(|doubt| eprintln!("thalweg: in {topic}, {doubt}"));
+            }
+            for Remainder { place, reason, .. } in self.copies(Some(wanted)).await {
+                eprintln!("thalweg: {place}: {reason}");
             }
         }
         // A mistyped key must neither cost the backups nor count as erased.
@@ -136,10 +148,12 @@ impl Erasure {
                 Err(failure) => remainders.push(unread(topic, &failure)),
             }
         }
+        remainders.extend(self.copies(Some(wanted)).await);
         Ok(remainders)
     }
 
-    async fn erase_all(&self) -> Result<Vec<Remainder>, Failure> {
+    /// Also returns whether anything was found that had been deleted.
+    async fn erase_all(&self, named: &str) -> Result<(Vec<Remainder>, bool), Failure> {
         let Self {
             server, arguments, backups, scope: Scope { claimed: topics, deleted, .. }, ..
         } = self;
@@ -147,9 +161,27 @@ impl Erasure {
             return self.refuse(&[]);
         }
         // The tombstones are read first, because compaction may remove them.
-        let mut all = Vec::new();
+        let (mut all, mut has_deletions) = (Vec::new(), !deleted.is_empty());
         for topic in topics {
-            all.push(self.in_time(Tombstones::read(server, topic, Vec::new())).await);
+            let tombstones = self.in_time(Tombstones::read(server, topic, Vec::new())).await;
+            if !has_deletions || !named.is_empty() {
+                let is_untouched = tombstones.as_ref().is_ok_and(Tombstones::is_empty)
+                    && matches!(self.in_time(has_deleted_range(server, topic)).await, Ok(false));
+                if is_untouched && !named.is_empty() {
+                    eprintln!("thalweg: in {topic}, no record was deleted");
+                }
+                has_deletions |= !is_untouched;
+            }
+            all.push(tombstones);
+        }
+        // A forgotten key must neither cost the backups nor count as erased. Without `--topic` the run goes on, because a topic that
+        // was erased with `--now`, or by an earlier run, has left no trace but its values.
+        if !has_deletions && !named.is_empty() {
+            return Err(Failure::Found(format!(
+                "nothing was erased: there is no tombstone and no deleted range in {named}. Name \
+                 keys with --record-key, or delete records first. For tombstones that have \
+                 expired, leave out --topic"
+            )));
         }
         let mut remainders = self.purge().await?;
         for (topic, tombstones) in topics.iter().zip(all) {
@@ -158,7 +190,33 @@ impl Erasure {
                 Err(failure) => remainders.push(unread(topic, &failure)),
             }
         }
-        Ok(remainders)
+        remainders.extend(self.copies(None).await);
+        Ok((remainders, has_deletions))
+    }
+
+    /// The dead letters that have copies of the `wanted` keys' records, or without keys, of any deleted ones.
+    async fn copies(&self, wanted: Option<&Wanted>) -> Vec<Remainder> {
+        let (server, named) = (&self.server, &self.arguments.topics);
+        // A queue that works on dead letters makes copies of copies.
+        let counts = |origin: &str| {
+            named.is_empty()
+                || named.iter().any(|it| it.as_str() == origin)
+                || letters::is_for_letters(origin)
+        };
+        let mut remainders = Vec::new();
+        for topic in &self.scope.letters {
+            let found = match wanted {
+                Some(wanted) => self.in_time(letters::of_keys(server, topic, counts, wanted)).await,
+                None => self.in_time(letters::of_deleted(server, topic, counts)).await,
+            };
+            match found {
+                Ok(copies) => remainders.extend(copies.map(|it| in_topic(topic, it))),
+                // The brokers still had a replica of a deleted topic.
+                Err(failure) if failure.is(ErrorCode::UnknownTopicOrPartition) => {}
+                Err(failure) => remainders.push(unread(topic, &failure)),
+            }
+        }
+        remainders
     }
 
     /// Removes all that is deleted from the disks and the bucket.
@@ -196,9 +254,14 @@ impl Erasure {
                 );
             }
         }
+        // A deleted letter cannot be read any more, so it may have come from any topic.
+        let mut checked = self.arguments.topics.clone();
+        if !checked.is_empty() {
+            checked.extend(self.scope.letters.iter().cloned());
+        }
         let mut pause = PAUSE_MIN;
         loop {
-            let erased = erase_deleted(server, &self.arguments.topics, true).await?;
+            let erased = erase_deleted(server, &checked, true).await?;
             *left = [uncompacted.clone(), erased.remainders].concat();
             let Some(pending) =
                 left.iter().find(|it| it.pending && Instant::now() + pause < self.end)

@@ -19,13 +19,14 @@ Name keys, or first delete the data with a tombstone, `topic delete-records` or
 `topic delete`. This command deletes the keys in every partition and encoding.
 It then erases all deleted topics, compacts every compacted topic, deletes all
 older backups, and waits until the values are gone from the brokers' files and
-from the bucket. Last, it reads the topics again. It names each place where
-values remain.
+from the bucket. Last, it reads the topics again, and the dead letters. It names
+each place where values remain.
 
 It checks your permissions first. Without --topic, you must see every topic.
 
-Exit code: 0 if nothing remains, 1 if something does, no key is found or a
-permission is missing, and 2 if it needs --accept-data-loss.")]
+Exit code: 0 if nothing remains, and 2 if it needs --accept-data-loss. It is 1
+if something remains, a permission is missing, or the named topics have nothing
+to erase.")]
 #[command(group(ArgGroup::new("keys").multiple(true).requires("topics")))]
 pub(crate) struct Erase {
     /// Topic that has the keys; may be repeated. Without keys, only these topics are checked for

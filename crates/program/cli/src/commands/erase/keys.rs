@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use bytes::Bytes;
 use thalweg_notation::Key;
 use thalweg_proto::common::v1::Header;
+use thalweg_proto::consumer::v1::Record;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
 use thalweg_types::{ErrorCode, TopicName};
@@ -88,6 +89,10 @@ impl Wanted {
         self.unseen.iter().map(|number| number + 1).collect()
     }
 
+    pub(super) fn has(&self, keyed: &Keyed) -> bool {
+        !self.keys.same(&keyed.key, keyed.text(), self.field.as_deref()).is_empty()
+    }
+
     pub(super) async fn find(
         &mut self,
         server: &Server,
@@ -99,10 +104,7 @@ impl Wanted {
             for number in &same {
                 self.unseen.remove(number);
             }
-            // A tombstone's headers can hold as much as a value.
-            if it.record.value.is_none()
-                && it.record.headers.iter().all(|it| it.key == SCHEMA_HEADER)
-            {
+            if !has_content(&it.record) {
                 return Ok(());
             }
             let is_suspect =
@@ -190,6 +192,11 @@ impl Found {
             .or_default()
             .insert(keyed.key, headers.map(copied).collect());
     }
+}
+
+/// Whether it is more than a tombstone, whose headers can hold as much as a value.
+pub(super) fn has_content(record: &Record) -> bool {
+    record.value.is_some() || record.headers.iter().any(|it| it.key != SCHEMA_HEADER)
 }
 
 /// A tombstone needs the bytes of its key, so a topic that checks keys refuses it if the key is older than the check.

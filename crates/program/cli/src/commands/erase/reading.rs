@@ -10,7 +10,7 @@ use crate::client::{Failure, Server};
 use crate::commands::consume::search::next_page;
 use crate::output;
 
-const RECORDS_PER_CALL: u32 = 20_000;
+pub(super) const RECORDS_PER_CALL: u32 = 20_000;
 
 /// A record that has a key.
 pub(super) struct Keyed {

@@ -1,10 +1,13 @@
 //! Which topics an erasure covers, and whether the caller may do all of it. Nothing changes before that is known.
 
+use std::collections::BTreeSet;
+
 use thalweg_doctor::View;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_types::TopicName;
 use thalweg_types::access::Operation::{Alter, Delete, DescribeConfigs, Read, Write};
 
+use super::letters::is_for_letters;
 use crate::client::{Failure, Server};
 use crate::commands::topic::{self, trash};
 
@@ -17,6 +20,8 @@ pub(super) struct Scope {
     /// These are compacted too, but the outcome does not depend on them.
     pub(super) others: Vec<TopicName>,
     pub(super) deleted: Vec<proto::RestorableTopic>,
+    /// The dead-letter topics. They may have copies of any topic's records.
+    pub(super) letters: BTreeSet<TopicName>,
 }
 
 impl Scope {
@@ -33,7 +38,13 @@ impl Scope {
             [] => (all.collect(), Vec::new()),
             _ => (named.to_vec(), all.filter(|name| !named.contains(name)).collect()),
         };
-        let mut scope = Self { claimed, others, deleted };
+        let mut names = Vec::from_iter(topics.into_iter().map(|topic| topic.name));
+        if view != View::Whole {
+            // Whoever may erase may describe the cluster, whose replicas also name the hidden topics.
+            names.extend(server.partition_sizes().await?.into_keys().map(|(topic, _)| topic));
+        }
+        let letters = names.iter().filter(|it| is_for_letters(it)).filter_map(|it| it.parse().ok());
+        let mut scope = Self { claimed, others, deleted, letters: letters.collect() };
         if server.is_unlimited().await {
             return Ok(scope);
         }
@@ -75,6 +86,9 @@ impl Scope {
             {
                 refusals.push(refusal);
             }
+        }
+        for name in self.letters.iter().filter(|name| !self.claimed.contains(name)) {
+            refusals.extend(server.refusal(Read.on_topic(name.as_str())).await?);
         }
         for topic in &self.deleted {
             refusals.extend(server.refusal(Delete.on_topic(&topic.name)).await?);

@@ -45,13 +45,17 @@ impl Tombstones {
         Ok(all)
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.last.is_empty()
+    }
+
     /// Describes the values that are older than a tombstone of their key. Until compaction `has_run`, those that it will remove do not count.
     pub(crate) async fn missed(
         mut self,
         server: &Server,
         has_run: bool,
     ) -> Result<Option<String>, Failure> {
-        if self.last.is_empty() {
+        if self.is_empty() {
             return Ok(None);
         }
         let mut missed = HashMap::<(i32, Bytes), Tally>::new();

@@ -92,6 +92,8 @@ fn an_erasure_waits_for_a_copy_that_has_a_value_and_not_yet_its_tombstone() {
     wait_until("the copy has the value", || has_secret(&copy));
 
     cluster.ok("topic create other -p 1 -r 1");
+    finish(&mut cluster.command_of("produce other"), b"old\n").expect_success();
+    cluster.ok("topic delete-records other --all");
     cluster.ok("erase --topic other --accept-data-loss");
 
     let mut command = cluster.command_of("erase --topic t --record-key alice --accept-data-loss");

@@ -44,7 +44,7 @@ fn erase_what_is_written_by(libraries: &[(Library, &str)]) {
     };
     for is_grown in [false, true] {
         if is_grown {
-            server.ok("topic add-partitions customers --partitions 7");
+            server.ok("topic add-partitions customers --partitions 7 --accept-data-loss");
         }
         for (library, partitioner) in libraries {
             let Some(client) = Client::find(*library, TEST) else { return };
@@ -110,7 +110,10 @@ fn a_tombstone_that_misses_is_warned_of_and_is_not_called_erased() {
     let told = said(&server, "erase --topic moved --topic other -k ann --accept-data-loss", 0);
     assert_says(&told, "in other, no value has one of these keys");
     assert!(!told.contains("in moved, no value"), "{told}");
-    server.ok("erase --topic moved");
+    assert_says(
+        &said(&server, "erase --topic moved --topic other", 0),
+        "in other, no record was deleted",
+    );
     assert_eq!(consume(&server, "moved").trim(), "again");
 }
 

@@ -62,6 +62,8 @@ fn it_names_a_segment_that_also_has_live_records_and_shorter_retention_is_warned
     let told = said(&server, "erase", 1);
     assert!(told.contains("offsets 0 to 3 of orders-0 share a segment"), "{told}");
     server.ok("topic create others");
+    produce(&server, "others", 0..1);
+    server.ok("topic delete-records others --all");
     assert!(said(&server, "erase --topic others", 0).contains("have not deleted are still there"));
 
     // As the guide says, the records go with the offset that the command names.
