@@ -8,6 +8,7 @@
 
 pub mod advice;
 pub mod blocking;
+pub mod coverage;
 mod facts;
 mod finding;
 pub mod growth;

@@ -6,6 +6,7 @@ mod verify;
 use std::io::Write as _;
 
 use serde_json::{Value, json};
+use thalweg_doctor::coverage::{Coverage, HOW_TO_TIER};
 use thalweg_doctor::{View, advice};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_types::Timestamp;
@@ -23,8 +24,17 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Backup) -> Result<(), Fa
     match command {
         Backup::List { from, all_clusters, output } => {
             let cluster_id = from.map(|id| id.to_string()).unwrap_or_default();
+            let is_own = cluster_id.is_empty() && !all_clusters;
             let request = proto::ListBackupsRequest { cluster_id, all_clusters };
-            list(&server.answer(server.admin().list_backups(request).await)?, output.format)
+            let listed = server.answer(server.admin().list_backups(request).await)?;
+            list(&listed, output.format)?;
+            if is_own
+                && !listed.backups.is_empty()
+                && let Some(lack) = Coverage::of(&mut server.admin()).await.lack()
+            {
+                eprintln!("thalweg: new backups have {lack}");
+            }
+            Ok(())
         }
         Backup::Now { output } => now(&server, output.format).await,
         Backup::Verify { quick, accept_data_loss, output } => {
@@ -71,22 +81,22 @@ async fn now(server: &Server, format: OutputFormat) -> Result<(), Failure> {
     let taken = server.admin().create_backup(proto::CreateBackupRequest {}).await;
     let proto::CreateBackupResponse { backup, gaps } = server.answer(taken)?;
     let backup = backup.unwrap_or_default();
-    let first =
-        format!("Backup {} of cluster {} is {}.", backup.number, backup.cluster_id, state(&backup));
+    let coverage = Coverage::of(&mut server.admin()).await;
+    let verdict = match coverage.lack() {
+        Some(lack) if coverage.has_no_records => format!("has {lack}"),
+        Some(lack) => format!("is {} for the tiered topics. It has {lack}", state(&backup)),
+        None => format!("is {}", state(&backup)),
+    };
+    let first = format!("Backup {} of cluster {} {verdict}.", backup.number, backup.cluster_id);
     let lines: Vec<_> = [first].into_iter().chain(gap_lines(&gaps)).collect();
-    // Describing topics needs other permissions than a backup does.
-    let (topics, view) = thalweg_doctor::topics(&mut server.admin()).await.ok().unzip();
-    let untiered = topics.map(|mut topics| {
-        topics.retain(|it| !it.internal && it.partitions.iter().any(|it| it.archive.is_none()));
-        Vec::from_iter(topics.into_iter().map(|it| it.name))
-    });
+    let Coverage { untiered, view, has_no_records } = coverage;
+    let untiered = view.map(|_| untiered);
     let facts = json!({ "backup": facts(&backup), "gaps": gaps, "untiered_topics": untiered, "filtered": view.and_then(View::filtered) });
     write(format, &facts, &lines.join("\n"))?;
-    if let Some(names @ [name, ..]) = untiered.as_deref() {
-        let all = output::counted(names.len(), "topic");
-        eprintln!(
-            "thalweg: no backup has the records of {all} without tiered storage, such as {name}"
-        );
+    if has_no_records {
+        return Err(Failure::Incomplete(format!(
+            "only the metadata and the schemas were saved. {HOW_TO_TIER}"
+        )));
     }
     let gap = match view {
         Some(view) => server.gap(view, "topics").await,

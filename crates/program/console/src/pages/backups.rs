@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use thalweg_doctor::Severity;
+use thalweg_doctor::coverage::Coverage;
 use thalweg_notation::amounts;
 use thalweg_proto::admin::v1::{Backup, ListBackupsRequest};
 use thalweg_types::access::Operation;
@@ -78,6 +79,7 @@ async fn list(visit: &Visit) -> Result<Markup, Problem> {
         return Ok(widgets::empty("There are no backups.", advice));
     }
     listed.backups.reverse();
+    let coverage = Coverage::of(&mut visit.gateway.admin()).await;
     let slice = widgets::slice(visit, "skip", &listed.backups)?;
     let columns = [
         Text("Backup"),
@@ -88,7 +90,9 @@ async fn list(visit: &Visit) -> Result<Markup, Problem> {
     ];
     Ok(html! {
         h2 { "In the bucket" }
-        (widgets::table("Backups, the newest first", columns, slice.items.iter().map(row)))
+        @if let Some(lack) = coverage.lack() { p { strong { "New backups have " (lack) "." } } }
+        @if coverage.has_no_records { (advice) }
+        (widgets::table("Backups, the newest first", columns, slice.items.iter().map(|it| row(it, &coverage))))
         (slice.links)
         @if listed.older_count > 0 { p.quiet { "And " (text::counted(listed.older_count, "older backup")) "." } }
     })
@@ -98,7 +102,7 @@ fn tiering() -> Command {
     Command::new("config set topic").operand("orders").operand("remote.storage.enable=true")
 }
 
-fn row(backup: &Backup) -> [Markup; 5] {
+fn row(backup: &Backup, coverage: &Coverage) -> [Markup; 5] {
     let is_readable = backup.problem.is_empty();
     [
         cell(backup.number),
@@ -107,6 +111,10 @@ fn row(backup: &Backup) -> [Markup; 5] {
                 html! { (badge(Tone::Bad, "unreadable")) " " (text::name(&backup.problem)) }
             }
             Backup { damaged: true, .. } => badge(Tone::Bad, "damaged"),
+            // A backup does not say which topics were tiered when it was taken.
+            Backup { complete: true, .. } if coverage.has_no_records => {
+                badge(Tone::Warning, "may have no records")
+            }
             Backup { complete: true, .. } => badge(Tone::Good, "complete"),
             _ => badge(Tone::Warning, "incomplete"),
         },

@@ -28,7 +28,10 @@ or damaged.")]
     },
     /// Take a backup, and wait for it; exit with 1 if it is incomplete.
     #[command(after_help = "Example:
-  thalweg backup now")]
+  thalweg backup now
+
+A backup has the records of tiered topics only. If there are topics and none is
+tiered, the command saves the metadata and the schemas, and exits with 1.")]
     Now {
         #[command(flatten)]
         output: Output,

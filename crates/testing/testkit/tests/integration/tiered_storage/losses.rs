@@ -121,7 +121,7 @@ fn a_newest_backup_that_is_damaged_or_lacks_records_is_named() {
     let found = said(&server, "doctor --json", 1);
     assert!(found.contains(damaged) && !found.contains("complete backup began"), "{found}");
     assert!(
-        said(&server, "backup now", 0).contains("1 topic without tiered storage, such as plain")
+        said(&server, "backup now", 0).contains("is complete for the tiered topics. It has no records of 1 topic without tiered storage, such as plain")
     );
     assert!(!doctor(&server).contains(damaged));
 
