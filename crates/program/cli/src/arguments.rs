@@ -144,7 +144,10 @@ and token_kind. Commands with that profile then renew the token by themselves.")
     Login,
     /// Delete the tokens of `thalweg login`, and revoke them at the provider.
     #[command(after_help = "Example:
-  thalweg logout --profile prod")]
+  thalweg logout --profile prod
+
+If the provider does not revoke the refresh token, the command exits with 1.
+It keeps that token aside for its next run, and no other command uses it.")]
     Logout,
     /// List the connection profiles, and choose the current one.
     #[command(subcommand)]

@@ -8,7 +8,7 @@ use thalweg_proto::security::v1::WhoAmIRequest;
 use thalweg_types::ErrorCode;
 
 use crate::arguments::connection::Login;
-use crate::arguments::connection::stored_login::Account;
+use crate::arguments::connection::stored_login::{Account, Stored};
 use crate::arguments::values::Bootstrap;
 use crate::client::{Failure, Server};
 use crate::pipes::Stdout;
@@ -51,19 +51,46 @@ pub(crate) async fn log_in(bootstrap: &Bootstrap, account: &Account) -> Result<(
     Ok(writeln!(Stdout, "logged in as {}", hidden::escaped(&me.principal, &[]))?)
 }
 
-/// The file goes first, so that a provider that is down cannot prevent it.
+/// The login ends here first, so that a provider that is down cannot prevent it.
 pub(crate) async fn log_out(account: &Account) -> Result<(), Failure> {
-    let stored = account.remove().map_err(Failure::Incomplete)?;
-    if let Some(refresh_token) = stored.and_then(|stored| stored.refresh_token) {
-        let revoke = async {
-            let provider = account.provider().map_err(Failure::Usage)?;
-            Ok::<_, Failure>(provider.discover().await?.revoke(&refresh_token).await?)
-        };
-        if let Err(failure) = revoke.await {
-            eprintln!("thalweg: the refresh token is deleted, but not revoked: {failure}");
+    let mut failures = Vec::new();
+    for stored in account.retire().map_err(Failure::Incomplete)? {
+        match revoke(account, &stored).await {
+            Ok(()) => account.forget(&stored).map_err(Failure::Incomplete)?,
+            Err(Revocation::Impossible(error)) => {
+                account.forget(&stored).map_err(Failure::Incomplete)?;
+                failures.push(format!("{error}, so end the session at the provider itself"));
+            }
+            Err(Revocation::Failed(why)) => failures.push(format!(
+                "{why}. Run this again, or delete {} to give up",
+                account.retired_file().display()
+            )),
         }
     }
+    if !failures.is_empty() {
+        return Err(Failure::Incomplete(format!(
+            "commands no longer use the login, but its refresh token is not revoked: {}",
+            failures.join("\n")
+        )));
+    }
     Ok(writeln!(Stdout, "logged out")?)
+}
+
+/// Why a refresh token is still valid.
+enum Revocation {
+    /// The provider revokes no tokens.
+    Impossible(Error),
+    Failed(String),
+}
+
+async fn revoke(account: &Account, stored: &Stored) -> Result<(), Revocation> {
+    let Some(refresh_token) = &stored.refresh_token else { return Ok(()) };
+    let provider = account.issuer_of(stored).map_err(Revocation::Failed)?;
+    let revoked = async { provider.discover().await?.revoke(refresh_token).await };
+    revoked.await.map_err(|error| match error {
+        Error::Lacks(_) => Revocation::Impossible(error),
+        _ => Revocation::Failed(error.to_string()),
+    })
 }
 
 /// Only the cluster knows the values of its settings.

@@ -5,12 +5,13 @@
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, SystemTime};
 use std::{fmt, thread};
 
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use thalweg_oidc::{Error, Grant, Https, Provider, Registration, TokenKind};
 use thalweg_settings::Secret;
@@ -66,16 +67,44 @@ impl Account {
     /// Stores a new login in place of any other.
     pub(crate) fn store(&self, grant: &Grant) -> Result<(), String> {
         let _turn = self.turn()?;
-        self.write(&self.stored(grant, None))
+        replace(&self.file, &self.stored(grant, None))
     }
 
-    /// Deletes the login, and returns it unless it is unreadable or from another provider.
-    pub(crate) fn remove(&self) -> Result<Option<Stored>, String> {
-        let (_turn, stored) = (self.turn()?, self.read().ok());
-        match fs::remove_file(&self.file) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(self.failed(&error)),
-            _ => Ok(stored),
-        }
+    /// The provider that gave this login, even if the profile names another one by now.
+    pub(crate) fn issuer_of(&self, stored: &Stored) -> Result<Provider, String> {
+        let Stored { issuer, client_id, .. } = stored.clone();
+        Self { issuer, client_id, ..self.clone() }.provider()
+    }
+
+    /// Deletes the login, but keeps its refresh token aside. Returns all logins whose refresh tokens are not revoked yet.
+    pub(crate) fn retire(&self) -> Result<Vec<Stored>, String> {
+        let _turn = self.turn()?;
+        let mut retired = self.retired()?;
+        let login = parsed::<Stored>(&self.file)?.filter(|it| it.refresh_token.is_some());
+        retired.extend(login.map(|it| Stored { token: String::new(), ..it }));
+        self.keep_retired(&retired)?;
+        remove(&self.file).map(|()| retired)
+    }
+
+    /// Drops a retired login.
+    pub(crate) fn forget(&self, stored: &Stored) -> Result<(), String> {
+        let _turn = self.turn()?;
+        let mut retired = self.retired()?;
+        retired.retain(|it| it.refresh_token != stored.refresh_token);
+        self.keep_retired(&retired)
+    }
+
+    pub(crate) fn retired_file(&self) -> PathBuf {
+        self.file.with_extension("retired")
+    }
+
+    fn retired(&self) -> Result<Vec<Stored>, String> {
+        Ok(parsed(&self.retired_file())?.unwrap_or_default())
+    }
+
+    fn keep_retired(&self, retired: &[Stored]) -> Result<(), String> {
+        let file = self.retired_file();
+        if retired.is_empty() { remove(&file) } else { replace(&file, retired) }
     }
 
     /// The thread has a runtime of its own, because a command reads its login before it has one.
@@ -127,7 +156,7 @@ impl Account {
         match runtime.map_err(|error| error.to_string())?.block_on(refresh) {
             Ok(grant) => {
                 let renewed = self.stored(&grant, stored.refresh_token.clone());
-                self.write(&renewed).map(|()| renewed)
+                replace(&self.file, &renewed).map(|()| renewed)
             }
             Err(error @ Error::Refused { .. }) => {
                 Err(self.advice(&format!("the login has ended: {error}")))
@@ -153,7 +182,7 @@ impl Account {
     fn read(&self) -> Result<Stored, String> {
         let bytes = fs::read(&self.file).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => self.advice("you are not logged in"),
-            _ => self.failed(&error),
+            _ => failed(&self.file, &error),
         })?;
         let stored = serde_json::from_slice(&bytes)
             .ok()
@@ -165,20 +194,6 @@ impl Account {
         Ok(stored)
     }
 
-    /// A command that reads meanwhile gets the old tokens or the new ones.
-    fn write(&self, stored: &Stored) -> Result<(), String> {
-        let unfinished = self.file.with_extension("new");
-        let write = || {
-            let _ = fs::remove_file(&unfinished);
-            let mut file =
-                OpenOptions::new().write(true).create_new(true).mode(0o600).open(&unfinished)?;
-            file.write_all(&serde_json::to_vec(stored)?)?;
-            file.sync_all()?;
-            fs::rename(&unfinished, &self.file)
-        };
-        write().map_err(|error| self.failed(&error))
-    }
-
     /// Lasts until the file is dropped.
     fn turn(&self) -> Result<File, String> {
         let lock = || {
@@ -186,15 +201,11 @@ impl Account {
             let file = File::create(self.file.with_extension("lock"))?;
             file.lock().map(|()| file)
         };
-        lock().map_err(|error| self.failed(&error))
+        lock().map_err(|error| failed(&self.file, &error))
     }
 
     fn advice(&self, cause: &str) -> String {
         format!("{cause}; run `thalweg login --profile {}`", self.profile)
-    }
-
-    fn failed(&self, error: &io::Error) -> String {
-        format!("{}: {error}", self.file.display())
     }
 }
 
@@ -228,6 +239,39 @@ impl PartialEq for Renewed {
 }
 
 impl Eq for Renewed {}
+
+/// `None` if the file is missing or damaged.
+fn parsed<T: DeserializeOwned>(file: &Path) -> Result<Option<T>, String> {
+    match fs::read(file) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed(file, &error)),
+        bytes => Ok(bytes.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok())),
+    }
+}
+
+/// A command that reads meanwhile gets the old tokens or the new ones.
+fn replace(file: &Path, content: &(impl Serialize + ?Sized)) -> Result<(), String> {
+    let unfinished = file.with_extension("new");
+    let write = || {
+        let _ = fs::remove_file(&unfinished);
+        let mut new =
+            OpenOptions::new().write(true).create_new(true).mode(0o600).open(&unfinished)?;
+        new.write_all(&serde_json::to_vec(content)?)?;
+        new.sync_all()?;
+        fs::rename(&unfinished, file)
+    };
+    write().map_err(|error| failed(file, &error))
+}
+
+fn remove(file: &Path) -> Result<(), String> {
+    match fs::remove_file(file) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed(file, &error)),
+        _ => Ok(()),
+    }
+}
+
+fn failed(file: &Path, error: &io::Error) -> String {
+    format!("{}: {error}", file.display())
+}
 
 fn now() -> f64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64()
