@@ -73,7 +73,15 @@ impl Image {
         }
     }
 
-    /// Whether nothing is left of a former node, so that a repeated request to remove it is done.
+    /// Whether a request to decommission it is done already. Only its cordon or its departure tells a former broker from a former
+    /// gateway or coordinator.
+    pub fn is_decommissioned(&self, id: NodeId) -> bool {
+        self.is_removed(id)
+            && (self.config(&ConfigResource::Broker(id), CORDON_CONFIG).is_some()
+                || self.departed_brokers().any(|it| it.id == id))
+    }
+
+    /// Whether nothing is left of a former node.
     pub fn is_removed(&self, id: NodeId) -> bool {
         self.has_allocated(id) && self.node(id).is_none() && !self.has_replicas(id)
     }

@@ -166,7 +166,7 @@ async fn configure(
     }
 }
 
-/// For a command that succeeds with the id of a removed broker, so that it can be repeated. The controller cannot tell such an id from a former gateway's.
+/// For a command that succeeds with the id of a removed broker, so that it can be repeated.
 fn warn_of_unregistered(node_id: i32) {
     eprintln!(
         "thalweg: {node_id} is not a registered broker, so there was nothing to do for it; \

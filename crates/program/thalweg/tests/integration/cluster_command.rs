@@ -71,6 +71,8 @@ fn plans_are_shown_in_the_form_that_is_read_again() {
     let empty = json!({ "version": 1, "partitions": [] });
     let plan = shell.json("cluster reassign --empty-broker 1 --dry-run");
     assert_eq!(plan, empty, "there is no other broker");
+    let stuck = shell.fails("cluster reassign --empty-broker 1 --wait", 1);
+    assert!(stuck.contains("the brokers are not emptied"), "{stuck}");
     assert_eq!(shell.json("cluster reassign --even-out --moves 5 --dry-run"), empty);
     let refused = shell.fails("cluster reassign --empty-broker 5 --dry-run", 1);
     assert!(refused.contains("BROKER_ID_NOT_REGISTERED"), "{refused}");

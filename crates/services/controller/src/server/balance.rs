@@ -98,7 +98,7 @@ pub(super) async fn decommission(
     let wanted = if request.remove { Decommission::Remove } else { Decommission::Empty };
     let asked = node_ids(request.node_ids.clone());
     let checked = measured(server, |image, usage| {
-        let brokers = asked.into_iter().filter(|id| !image.is_removed(*id)).collect();
+        let brokers = asked.into_iter().filter(|id| !image.is_decommissioned(*id)).collect();
         image.check_decommission(&brokers, usage).map(|()| brokers)
     });
     let brokers = checked.await?;

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::arguments::Decommission;
 use super::balance::{self, Look, Watch};
 use super::{brokers, ids, older, unknown_broker, warn_of_unregistered, write_results};
+use crate::arguments::OutputFormat;
 use crate::client::{Failure, Server};
 use crate::output;
 
@@ -45,7 +46,7 @@ pub(super) async fn run(server: &Server, arguments: Decommission) -> Result<(), 
         false => balance::plan(server, &known, 0).await?.reassignments,
     };
     let remove = wait && !keep_running;
-    let is_stored = request(server, &leaving, unknown.last().copied(), remove).await?;
+    let is_stored = request(server, &leaving, &unknown, remove).await?;
     unknown.into_iter().for_each(warn_of_unregistered);
     if !wait {
         let moving = |it: proto::Reassignment| proto::PartitionResult {
@@ -64,29 +65,35 @@ pub(super) async fn run(server: &Server, arguments: Decommission) -> Result<(), 
         let carried_out = older::decommission(server, &leaving, remove);
         balance::within(timeout.0, older::SEQUEL, carried_out).await?;
     }
-    let result = if remove { "gone" } else { "empty" };
+    report(output.format, &leaving, if remove { "gone" } else { "empty" })
+}
+
+pub(super) fn report(format: OutputFormat, leaving: &[i32], result: &str) -> Result<(), Failure> {
     let facts: Vec<_> =
         leaving.iter().map(|id| json!({ "node_id": id, "result": result })).collect();
     let rows = leaving.iter().map(|id| vec![id.to_string(), result.to_owned()]);
-    Ok(output::write(output.format, &facts, &["broker", "result"], rows.collect())?)
+    Ok(output::write(format, &facts, &["broker", "result"], rows.collect())?)
 }
 
 /// Returns false if the cluster lacks the call. Only the controller knows whether an `unknown` id is that of a broker that has gone.
 async fn request(
     server: &Server,
     leaving: &[i32],
-    unknown: Option<i32>,
+    unknown: &[i32],
     remove: bool,
 ) -> Result<bool, Failure> {
     let request = proto::DecommissionRequest { node_ids: leaving.to_vec(), remove };
     match (older::if_supported(server.answer(server.admin().decommission(request).await)), unknown)
     {
-        (Ok(None), Some(id)) => Err(unknown_broker(id)),
-        (Err(failure), Some(id)) if failure.is(ErrorCode::BrokerIdNotRegistered) => {
-            Err(unknown_broker(id))
+        (Ok(None), [.., id]) => Err(unknown_broker(*id)),
+        (Err(failure), [id]) if failure.is(ErrorCode::BrokerIdNotRegistered) => {
+            Err(unknown_broker(*id))
         }
         (Err(Failure::Refused { error, .. }), _)
-            if error.code == ErrorCode::InvalidReplicaAssignment =>
+            if matches!(
+                error.code,
+                ErrorCode::InvalidReplicaAssignment | ErrorCode::BrokerIdNotRegistered
+            ) =>
         {
             Err(Failure::Usage(error.message))
         }

@@ -29,7 +29,7 @@ const MOVES_PER_CALL: usize = 10_000;
 pub(super) async fn run(server: &Server, arguments: Reassign) -> Result<(), Failure> {
     let format = arguments.output.format;
     let cancels = !arguments.cancelled.is_empty();
-    let moves = planned(server, &arguments).await?;
+    let (moves, staying_count) = planned(server, &arguments).await?;
     let is_by_hand = arguments.file.is_some() || !arguments.targets.is_empty();
     // A move that has just finished must not keep the others from being cancelled.
     if is_by_hand || (cancels && arguments.dry_run) {
@@ -59,7 +59,15 @@ pub(super) async fn run(server: &Server, arguments: Reassign) -> Result<(), Fail
         wait(server, begun, arguments.timeout.0).await?;
         fail_those_elsewhere(server, &moves, &mut results).await?;
     }
-    write_results(format, done, results)
+    write_results(format, done, results)?;
+    if staying_count > 0 {
+        return Err(Failure::Incomplete(format!(
+            "the brokers are not emptied: this command cannot move {} away from {}",
+            output::counted(staying_count, "partition"),
+            ids(&arguments.leaving)
+        )));
+    }
+    Ok(())
 }
 
 /// A move also ends if it is cancelled or replaced. Topics that the caller may not describe cannot be checked.
@@ -115,13 +123,13 @@ pub(super) async fn begin(
     Ok(results)
 }
 
-/// The moves that the arguments mean.
+/// The moves that the arguments mean, and the number of partitions that they leave on the brokers that are to be emptied.
 async fn planned(
     server: &Server,
     arguments: &Reassign,
-) -> Result<Vec<proto::Reassignment>, Failure> {
+) -> Result<(Vec<proto::Reassignment>, usize), Failure> {
     if let Some(path) = &arguments.file {
-        return check::read_file(server, path).await;
+        return Ok((check::read_file(server, path).await?, 0));
     }
     if arguments.even_out || !arguments.leaving.is_empty() {
         let plan =
@@ -130,7 +138,8 @@ async fn planned(
         for line in remarks(arguments, &plan) {
             eprintln!("thalweg: {line}");
         }
-        return Ok(plan.reassignments);
+        let staying_count = count_staying(server, arguments, &plan.staying).await?;
+        return Ok((plan.reassignments, staying_count));
     }
     let targets = arguments.targets.iter().map(|target| proto::Reassignment {
         partition: Some(named(&target.partition)),
@@ -147,8 +156,27 @@ async fn planned(
                 .to_owned(),
         ))
     } else {
-        Ok(moves)
+        Ok((moves, 0))
     }
+}
+
+/// A plan also leaves out the partitions that are moving already. If they are leaving those brokers, only `--wait` needs more.
+async fn count_staying(
+    server: &Server,
+    arguments: &Reassign,
+    staying: &[proto::StayingPartition],
+) -> Result<usize, Failure> {
+    if arguments.leaving.is_empty() || staying.is_empty() {
+        return Ok(0);
+    }
+    let ongoing = if arguments.wait { Vec::new() } else { ongoing(server).await? };
+    let leaves = |one: &proto::OngoingReassignment| {
+        let mut theirs = one.replicas.iter().filter(|id| arguments.leaving.contains(id));
+        theirs.all(|id| one.removing.contains(id))
+    };
+    let leaving = BTreeSet::from_iter(ongoing.into_iter().filter(leaves).map(place));
+    let places = staying.iter().filter_map(|it| it.partition.clone());
+    Ok(places.filter(|it| !leaving.contains(&(it.topic.clone(), it.partition))).count())
 }
 
 /// Why a plan does not do all that was meant.

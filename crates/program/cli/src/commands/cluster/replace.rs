@@ -49,10 +49,14 @@ pub(super) async fn run(
             "broker {node_id} is back with its disk; nothing was replaced"
         )));
     }
-    let node_ids = vec![node_id];
-    decommission::run(
-        server,
-        Decommission { node_ids, wait: true, keep_running: false, timeout, output },
-    )
-    .await
+    let (node_ids, format) = (vec![node_id], output.format);
+    let leaving = Decommission { node_ids, wait: true, keep_running: false, timeout, output };
+    let outcome = decommission::run(server, leaving).await;
+    // The controller may have removed the old broker by itself meanwhile, and then it knows that id no more.
+    if matches!(outcome, Err(Failure::Usage(_)))
+        && brokers(server).await?.iter().all(|it| it.node_id != node_id)
+    {
+        return decommission::report(format, &[node_id], "gone");
+    }
+    outcome
 }

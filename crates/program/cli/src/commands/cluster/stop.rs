@@ -23,14 +23,23 @@ pub(super) async fn shut_down(
     time_max: Duration,
     format: OutputFormat,
 ) -> Result<(), Failure> {
-    stop(server, node_id, time_max).await?;
-    done(format, node_id, "stopped")
+    if !is_offline(server, node_id).await? {
+        stop(server, node_id, time_max).await?;
+        return done(format, node_id, "stopped");
+    }
+    eprintln!(
+        "thalweg: broker {node_id} was not asked to stop; if it is only cut off, it will return"
+    );
+    done(format, node_id, "offline already")
+}
+
+async fn is_offline(server: &Server, node_id: i32) -> Result<bool, Failure> {
+    Ok(describe(server).await?.nodes.iter().any(|node| node.node_id == node_id && node.fenced))
 }
 
 /// Asks the broker to stop, and waits until it is gone. Does nothing if it is gone already.
 pub(super) async fn stop(server: &Server, node_id: i32, time_max: Duration) -> Result<(), Failure> {
-    let is_gone = |node: &proto::Node| node.node_id == node_id && node.fenced;
-    if describe(server).await?.nodes.iter().any(is_gone) {
+    if is_offline(server, node_id).await? {
         return Ok(());
     }
     let began = Instant::now();
@@ -79,6 +88,7 @@ pub(super) async fn unregister(
     call_unregister(server, proto::UnregisterBrokerRequest { node_id, disk_gone }).await?;
     if before.is_none() && cluster.departed.iter().all(|it| it.node_id != node_id) {
         warn_of_unregistered(node_id);
+        return done(format, node_id, "not registered");
     }
     if let Some(count) = before.map(|it| it.replica_count).filter(|count| *count > 0) {
         eprintln!(
