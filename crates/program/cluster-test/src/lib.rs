@@ -14,6 +14,7 @@
 //! | `names` | the names that belong to a run |
 //! | `edges` | asks those that the user has named whether they are ready |
 //! | `survey` | finds the nodes and the feature versions, and that every partition takes writes |
+//! | `quorum` | finds the controllers that are down |
 //! | `kafka` | chooses the Kafka address, and tries all that are advertised |
 //! | `permissions` | names those that the user lacks |
 //! | `topics` | creates the run's topics |
@@ -36,6 +37,7 @@ mod load;
 mod log;
 mod names;
 mod permissions;
+mod quorum;
 mod records;
 mod report;
 mod run;

@@ -16,7 +16,7 @@ use crate::names::Names;
 use crate::report::{Event, Report};
 use crate::step::{BROKER, CONTROLLER, GATEWAY, Steps};
 use crate::survey::{Survey, await_writable};
-use crate::{checks, edges, heartbeat, kafka, leftovers, permissions, topics};
+use crate::{checks, edges, heartbeat, kafka, leftovers, permissions, quorum, topics};
 
 /// The cluster to test, and how.
 pub struct Test<'a> {
@@ -96,8 +96,17 @@ async fn prepare_and_run(test: &Test<'_>, log: &Log<'_>) -> Option<()> {
         // A broker may have gone since the survey, with the only replica of a partition that the run does not use.
         let writable = async { await_writable(run.gateway, &run.steps).await.map(drop) };
         log.add_if_failed(timed("partitions", [GATEWAY, BROKER], writable).await);
+        warn_of_lost_controllers(&run, log).await;
     }
     Some(())
+}
+
+/// Those that have fallen silent since the survey.
+async fn warn_of_lost_controllers(run: &Run<'_>, log: &Log<'_>) {
+    let (known, now) =
+        (run.cluster.silent_controllers(), quorum::describe(run.gateway, &run.steps).await);
+    let lost = now.iter().flat_map(quorum::silent_voters).filter(|id| !known.contains(id));
+    lost.for_each(|id| log.warn(quorum::warning(id)));
 }
 
 /// `None` if some checks have not run.

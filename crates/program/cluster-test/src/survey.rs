@@ -6,11 +6,12 @@ use thalweg_notation::amounts::counted;
 use thalweg_notation::nodes::{full_leaders, id_and_host};
 use thalweg_proto::admin::v1::{
     BrokerStorage, DescribeClusterRequest, DescribeClusterResponse, DescribeFeaturesRequest,
-    DescribeStorageRequest, Node,
+    DescribeQuorumResponse, DescribeStorageRequest, Node,
 };
 
 use crate::gateway::Gateway;
 use crate::log::Finding;
+use crate::quorum;
 use crate::run::Test;
 use crate::step::{BROKER, CONTROLLER, COORDINATOR, Fault, GATEWAY, Problem, Steps};
 
@@ -26,6 +27,8 @@ pub(crate) struct Survey {
     pub(crate) id: String,
     pub(crate) nodes: Vec<Node>,
     pub(crate) feature_levels: BTreeMap<String, i32>,
+    /// `None` if it could not be described.
+    pub(crate) quorum: Option<DescribeQuorumResponse>,
 }
 
 pub(crate) async fn describe(gateway: &Gateway) -> Result<DescribeClusterResponse, Fault> {
@@ -113,6 +116,7 @@ impl Survey {
             id: cluster.cluster_id,
             nodes: cluster.nodes,
             feature_levels: features.into_iter().map(|it| (it.name, it.level)).collect(),
+            quorum: quorum::describe(gateway, steps).await,
         })
     }
 
@@ -141,9 +145,14 @@ impl Survey {
         self.has(feature).then_some(()).ok_or_else(reason)
     }
 
-    /// These do not fail the run, because it shall show that a cluster works without one of its brokers.
+    pub(crate) fn silent_controllers(&self) -> Vec<u64> {
+        self.quorum.iter().flat_map(quorum::silent_voters).collect()
+    }
+
+    /// These do not fail the run, because it shall show that a cluster works without one of its brokers or controllers.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        missing_brokers(&self.nodes).collect()
+        let controllers = self.silent_controllers().into_iter().map(quorum::warning);
+        missing_brokers(&self.nodes).chain(controllers).collect()
     }
 }
 
@@ -154,6 +163,8 @@ impl Finding for Survey {
             .into_iter()
             // A standalone server's gateway is not a node.
             .filter(|(count, role)| *count > 0 || *role != GATEWAY);
-        counts.map(|(count, role)| counted(count, role)).collect::<Vec<_>>().join(", ")
+        let unchecked = self.quorum.is_none().then(|| "controllers not checked".to_owned());
+        let counts = counts.map(|(count, role)| counted(count, role));
+        counts.chain(unchecked).collect::<Vec<_>>().join(", ")
     }
 }
