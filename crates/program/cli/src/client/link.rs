@@ -26,6 +26,9 @@ use crate::arguments::Kafka;
 use crate::arguments::values::{Bootstrap, TopicPattern};
 use crate::commands::topic;
 
+/// What a pattern misses if the caller's permissions filter the list of topics.
+pub(crate) const UNMATCHED: &str = "topics, which are not read even if the pattern matches them";
+
 /// How many partitions each topic has.
 pub(crate) type PartitionCounts = BTreeMap<TopicName, usize>;
 
@@ -98,10 +101,11 @@ impl Link {
         // A gateway lists a connection under the client id of its last call.
         server.channel.client_id = purpose.client_id.parse().ok();
         let names = match purpose.pattern {
-            Some(pattern) => matching(
-                pattern,
-                topic::listed(&server, false).await?.0.into_iter().map(|it| it.name),
-            )?,
+            Some(pattern) => {
+                let (listed, view) = topic::listed(&server, false).await?;
+                server.tell_gap(view, UNMATCHED).await;
+                matching(pattern, listed.into_iter().map(|it| it.name))?
+            }
             None => purpose.topics.to_vec(),
         };
         let (mut topics, mut leaderless) = (PartitionCounts::new(), Partitions::new());

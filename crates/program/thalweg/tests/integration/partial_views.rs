@@ -40,6 +40,15 @@ fn lists(stage: &Stage) {
     stage.with(&[TOPICS, GROUPS, IDS], || {
         stage.tells("topic list", "hide some topics");
         stage.tells("topic list --deleted", "hide some deleted topics");
+        stage.with(&["read --topic open", "read --group *"], || {
+            stage.tells("consume --pattern op.*", "hide some topics, which are not read");
+            for (user, is_told) in [(SEEING, false), (BLIND, true)] {
+                let said =
+                    stage.run(user, &format!("consume --pattern op.* --group {user} --count 1"), 0);
+                assert_eq!(said.contains("hide some topics"), is_told, "{said}");
+                stage.admin(&format!("group delete {user}"));
+            }
+        });
         stage.tells("group list", "hide some groups");
         stage.tells("txn list", "hide some transactional ids");
         stage.tells("schema list", "hide some subjects");
@@ -198,11 +207,11 @@ fn erasure(stage: &Stage) {
     let on_open = ["read", "write", "describe-configs", "alter"];
     let grants = on_open.map(|operation| format!("{operation} --topic open"));
     let mut needed = Vec::from_iter(grants.iter().map(String::as_str));
-    needed.push("delete --topic secret-old");
+    needed.extend(["read --topic dlq.workers", "delete --topic secret-old"]);
     stage.with(&[OPERATE, TOPICS], || {
         stage.with(&needed, || {
             stage.refuses(key, "hide some deleted topics");
-            let operations = ["Read", "Write", "DescribeConfigs", "Alter", "Delete"];
+            let operations = ["Read", "Write", "DescribeConfigs", "Alter", "Read", "Delete"];
             for (operation, grant) in operations.iter().zip(&needed) {
                 stage.without(grant, || {
                     let said = stage.run(SEEING, key, 1);
@@ -216,7 +225,9 @@ fn erasure(stage: &Stage) {
     stage.with(&[OPERATE], || {
         stage.with(&needed, || assert_says(&stage.run(SEEING, key, 0), "Erased."));
         // A topic that is not named may be hidden, once no deleted one is.
-        stage.with(&needed[..4], || stage.run(BLIND, &key.replace("ann", "bob"), 0));
+        let of_bob = key.replace("ann", "bob");
+        stage.with(&needed[..4], || stage.refuses(&of_bob, "lacks Read on topic"));
+        stage.with(&needed[..5], || stage.run(BLIND, &of_bob, 0));
     });
 
     stage.admin("produce secret --tombstone --record-key ann");

@@ -39,6 +39,7 @@ pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Re
     };
     let mut stream = server.first_stream(|| Stream::open(server, &start)).await?;
     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
+    let mut refused_count = 0;
     while !printer.has_enough() {
         let response = tokio::select! {
             biased;
@@ -50,7 +51,7 @@ pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Re
         };
         let response = response
             .ok_or_else(|| Failure::Incomplete("the server ended the stream".to_owned()))?;
-        tell_refusals(&response);
+        refused_count += tell_refusals(&response);
         // Whoever reads our output may be slow; the runtime is told.
         let settlements = tokio::task::block_in_place(|| print(&mut printer, response.deliveries))?;
         start.limit = start.limit.saturating_sub(settlements.len() as u64);
@@ -61,7 +62,11 @@ pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Re
     let Stream { requests, mut responses } = stream;
     drop(requests);
     while let Some(response) = responses.message().await.map_err(|status| server.failed(status))? {
-        tell_refusals(&response);
+        refused_count += tell_refusals(&response);
+    }
+    if refused_count > 0 {
+        let records = output::counted(refused_count, "printed record");
+        return Err(Failure::Incomplete(format!("{records} could not be accepted")));
     }
     Ok(())
 }
@@ -120,7 +125,8 @@ fn print(
     Ok(settlements)
 }
 
-fn tell_refusals(response: &proto::ReceiveResponse) {
+/// Returns their number.
+fn tell_refusals(response: &proto::ReceiveResponse) -> usize {
     let errors: Vec<_> =
         response.results.iter().filter_map(|result| result.error.as_ref()).collect();
     if let Some(&first) = errors.first() {
@@ -130,4 +136,5 @@ fn tell_refusals(response: &proto::ReceiveResponse) {
             Error::from_detail(first.clone())
         );
     }
+    errors.len()
 }

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use thalweg_doctor::View;
+use thalweg_proto::admin::v1::ListTopicsRequest;
 use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_record::{BatchError, Batches, DecompressLimits, records, verify_crc};
@@ -15,8 +17,10 @@ use super::arguments::{Consume, GroupProtocol, Isolation};
 use super::printer::Printer;
 use super::{CLIENT_ID, MEMORY_BYTES, PARTITION_BYTES};
 use crate::arguments::values::StartAt;
+use crate::client::link::UNMATCHED;
 use crate::client::resume::{RESUME_PAUSE, RESUME_WAIT_MAX};
 use crate::client::{Failure, Server};
+use crate::output;
 use proto::subscribe_request::Message as Asked;
 use proto::subscribe_response::Message as Told;
 
@@ -27,6 +31,9 @@ const REQUESTS_AHEAD_MAX: usize = 16;
 const REMEMBERED_MAX: usize = 4_096;
 
 pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Result<(), Failure> {
+    if arguments.pattern.is_some() {
+        tell_of_hidden_topics(server).await;
+    }
     let mut start = start(arguments, group);
     let mut stream = server.first_stream(|| Stream::open(server, start.clone())).await?;
     let mut writer =
@@ -75,7 +82,41 @@ pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Re
     let Stream { requests, mut messages } = stream;
     drop(requests);
     while messages.message().await.map_err(|status| server.failed(status))?.is_some() {}
-    Ok(())
+    check_commits(server, group, &writer.places).await
+}
+
+/// The gateway matches the pattern, and leaves those out in silence. If this call fails, so will the stream.
+async fn tell_of_hidden_topics(server: &Server) {
+    let request = ListTopicsRequest { page_size: 1, ..Default::default() };
+    if let Ok(listed) = server.admin().list_topics(request).await {
+        server.tell_gap(View::of(listed.get_ref().filtered), UNMATCHED).await;
+    }
+}
+
+/// A stream also ends well if the coordinator has refused its last commit.
+async fn check_commits(
+    server: &Server,
+    group: &str,
+    places: &BTreeMap<(String, i32), Place>,
+) -> Result<(), Failure> {
+    let mut printed =
+        BTreeMap::from_iter(places.iter().filter_map(|(at, it)| Some((at, it.last_printed?))));
+    if printed.is_empty() {
+        return Ok(());
+    }
+    let request = proto::CommittedOffsetsRequest { group_id: group.into(), ..Default::default() };
+    for one in server.answer(server.consumer().committed_offsets(request).await)?.offsets {
+        let (offset, at) = (one.offset, (one.topic, one.partition));
+        if printed.get(&at).is_some_and(|last| offset > Some(last.0)) {
+            printed.remove(&at);
+        }
+    }
+    let Some((topic, partition)) = printed.keys().next() else { return Ok(()) };
+    Err(Failure::Incomplete(format!(
+        "the printed records of {} are not committed, so the group gets them again; one is \
+         {topic}-{partition}",
+        output::counted(printed.len(), "partition")
+    )))
 }
 
 /// Both directions of one Subscribe.
@@ -160,6 +201,7 @@ struct Place {
     start: Option<Offset>,
     /// The base offset and the CRC of the last batches, in order. A resumed stream begins at the committed offset, and so repeats some.
     written: VecDeque<(Offset, u32)>,
+    last_printed: Option<Offset>,
 }
 
 impl GroupWriter {
@@ -227,6 +269,7 @@ impl GroupWriter {
                     return Ok(record.offset);
                 }
                 self.printer.print((&fetched.topic, partition), &(&record).into())?;
+                place.last_printed = Some(record.offset);
             }
         }
         Ok(Offset(fetched.next_offset))
