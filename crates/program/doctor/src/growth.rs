@@ -11,6 +11,10 @@ use crate::readers::{GROUPS_PER_CALL, Readers, SEARCH_TIME_MAX};
 pub const KEYS_MOVE: &str = "Most keys go to another partition after this change, so a consumer may \
                              see a key's new records before its old ones.";
 
+pub const VALUES_STAY: &str = "The topic is compacted, and compaction works within a partition. So \
+                               a key that moves keeps its old value for good, even after a \
+                               tombstone, and a reader that rebuilds a table may end up with it.";
+
 /// The groups of one topic that new partitions can harm, as far as the caller may describe them.
 #[derive(Debug)]
 pub struct Risks {

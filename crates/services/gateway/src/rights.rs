@@ -12,7 +12,7 @@ use std::task::{Context, Poll};
 
 use futures_util::future::Either;
 use http::{Request, Response};
-use thalweg_access::{Authorizer, Refusal};
+use thalweg_access::Authorizer;
 use thalweg_metadata_core::access::Mode;
 use thalweg_rpc::Error;
 use thalweg_types::{Caller, ErrorCode};
@@ -95,9 +95,9 @@ fn check(authorizer: &Authorizer, caller: &Caller, path: &str) -> Result<(), Err
 
 impl<R> Refused<R> {
     /// Takes the items that `check` refuses out of `items`.
-    pub(crate) fn take<T>(
+    pub(crate) fn take<T, E: Into<Error>>(
         items: &mut Vec<T>,
-        check: impl Fn(&T) -> Result<(), Refusal>,
+        check: impl Fn(&T) -> Result<(), E>,
         answer: impl Fn(&T, Error) -> R,
     ) -> Self {
         let mut places = Vec::with_capacity(items.len());

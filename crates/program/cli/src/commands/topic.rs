@@ -69,8 +69,8 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Topic) -> Result<(), Fai
         }
         Topic::Compact(arguments) => compact::run(&server, &arguments).await,
         Topic::Scrub(arguments) => scrub::run(&server, &arguments).await,
-        Topic::AddPartitions { name, partitions, output } => {
-            add_partitions(&server, &name, partitions, output.format).await
+        Topic::AddPartitions { name, partitions, accept_data_loss, output } => {
+            add_partitions(&server, &name, partitions, accept_data_loss, output.format).await
         }
     }
 }
@@ -221,6 +221,7 @@ async fn add_partitions(
     server: &Server,
     name: &TopicName,
     partitions: u32,
+    accept_data_loss: bool,
     format: OutputFormat,
 ) -> Result<(), Failure> {
     let topic = proto::NewPartitions {
@@ -228,7 +229,11 @@ async fn add_partitions(
         partition_count: partitions,
         assignments: Vec::new(),
     };
-    let request = proto::CreatePartitionsRequest { topics: vec![topic], validate_only: false };
+    let request = proto::CreatePartitionsRequest {
+        topics: vec![topic],
+        validate_only: false,
+        accept_data_loss,
+    };
     let response =
         server.admin().create_partitions(request).await.map_err(|status| server.failed(status))?;
     let result = format!("{partitions} partitions");

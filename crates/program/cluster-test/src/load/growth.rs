@@ -16,7 +16,7 @@ pub(super) async fn add_partition(run: &Run<'_>, partition_count: usize) -> Resu
             partition_count: partition_count as u32,
             assignments: Vec::new(),
         };
-        let request = CreatePartitionsRequest { topics: vec![wanted], validate_only: false };
+        let request = CreatePartitionsRequest { topics: vec![wanted], ..Default::default() };
         let created = run.gateway.admin().create_partitions(request).await?.into_inner().topics;
         match created.into_iter().try_for_each(|created| Fault::check(created.error)) {
             // An earlier attempt has added it.

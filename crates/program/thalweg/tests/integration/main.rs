@@ -2,6 +2,7 @@
 
 mod changed_logs;
 mod client_commands;
+mod claims;
 mod closed_pipes;
 mod cluster_command;
 mod compact_command;

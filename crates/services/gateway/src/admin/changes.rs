@@ -1,5 +1,7 @@
 //! Admin calls that change the cluster. Each is validated, sent to the controller, and answered once this node has seen the change.
 
+use std::collections::BTreeMap;
+
 use thalweg_access::{NamedTopic, Rights};
 use thalweg_controller_client::{Created, NewPartitions, NewTopic, TopicSelector};
 use thalweg_metadata_core::Image;
@@ -8,7 +10,7 @@ use thalweg_rpc::Error;
 use thalweg_types::access::Operation::{Alter, Delete};
 use thalweg_types::{NodeId, PartitionIndex, TopicId};
 
-use super::{TOPICS_MAX, trash};
+use super::{TOPICS_MAX, growth, trash};
 use crate::call::Call;
 use crate::convert;
 use crate::rights::Refused;
@@ -16,7 +18,7 @@ use crate::rights::Refused;
 /// Partitions of one topic.
 const PARTITIONS_MAX: u32 = 10_000;
 
-pub(super) async fn create_topics(
+pub(crate) async fn create_topics(
     call: &Call,
     request: proto::CreateTopicsRequest,
 ) -> Result<proto::CreateTopicsResponse, Error> {
@@ -122,7 +124,8 @@ pub(super) async fn create_partitions(
     request: proto::CreatePartitionsRequest,
 ) -> Result<proto::CreatePartitionsResponse, Error> {
     convert::some_but_at_most("topics", request.topics.len(), TOPICS_MAX)?;
-    let mut topics = request.topics.into_iter().map(growth).collect::<Result<Vec<_>, _>>()?;
+    let mut topics =
+        request.topics.into_iter().map(new_partitions).collect::<Result<Vec<_>, _>>()?;
     let rights = call.rights()?;
     let grown = |topic, result| proto::CreatedPartitions { topic, error: convert::detail(result) };
     let refused = Refused::take(
@@ -130,8 +133,19 @@ pub(super) async fn create_partitions(
         |growth| rights.check(Alter.on_topic(&growth.topic)),
         |growth, error| grown(growth.topic.clone(), Err(error)),
     );
+    let risky = match request.accept_data_loss {
+        true => BTreeMap::new(),
+        false => growth::refusals(call, &topics).await,
+    };
+    let unconfirmed = Refused::take(
+        &mut topics,
+        |growth| risky.get(&growth.topic).cloned().map_or(Ok(()), Err),
+        |growth, error| grown(growth.topic.clone(), Err(error)),
+    );
     if topics.is_empty() {
-        return Ok(proto::CreatePartitionsResponse { topics: refused.among([]) });
+        return Ok(proto::CreatePartitionsResponse {
+            topics: refused.among(unconfirmed.among([])),
+        });
     }
     let names: Vec<_> = topics.iter().map(|growth| growth.topic.clone()).collect();
     let changing = call.changing(names.iter().map(|name| NamedTopic::Name(name)))?;
@@ -139,7 +153,7 @@ pub(super) async fn create_partitions(
     call.see(answer.index).await;
     changing.finish();
     let topics = names.into_iter().zip(answer.items).map(|(topic, result)| grown(topic, result));
-    Ok(proto::CreatePartitionsResponse { topics: refused.among(topics) })
+    Ok(proto::CreatePartitionsResponse { topics: refused.among(unconfirmed.among(topics)) })
 }
 
 fn new_topic(topic: proto::NewTopic) -> Result<NewTopic, Error> {
@@ -187,7 +201,7 @@ fn check_assignments(topic: &proto::NewTopic, partitions: u32, replicas: u32) ->
     Ok(())
 }
 
-fn growth(topic: proto::NewPartitions) -> Result<NewPartitions, Error> {
+fn new_partitions(topic: proto::NewPartitions) -> Result<NewPartitions, Error> {
     let count = convert::at_most("partition_count", topic.partition_count, PARTITIONS_MAX)?;
     let assignments: Vec<_> = topic.assignments.into_iter().map(nodes).collect();
     let assignments = (!assignments.is_empty()).then_some(assignments);

@@ -34,8 +34,9 @@ pub(crate) struct Apply {
     /// are not in the file.
     #[arg(long)]
     pub(crate) prune: bool,
-    /// Allow configs that remove stored records. Also let --prune delete topics and remote logs,
-    /// and unset configs that retain records or backups. Records can be lost permanently.
+    /// Allow configs that remove stored records, and more partitions for compacted topics. Also let
+    /// --prune delete topics and remote logs, and unset configs that retain records or backups.
+    /// Records can be lost permanently.
     #[arg(long)]
     pub(crate) accept_data_loss: bool,
     #[command(flatten)]

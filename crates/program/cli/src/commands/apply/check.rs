@@ -15,6 +15,7 @@ use super::plan::{Difference, Step};
 use super::rights::Rehearsal;
 use super::{Configs, Manifest, defaults, steps};
 use crate::client::{Failure, Server};
+use crate::commands::config;
 use crate::commands::config::arguments::Resource;
 
 #[derive(Default)]
@@ -46,6 +47,9 @@ pub(super) async fn plan(
         let in_effect = inheriting(step, present, &inherited);
         match steps::check(server, &in_effect).await {
             Ok(()) if accept_data_loss => {}
+            Ok(()) if grows_once_compacted(step, present, &inherited) => {
+                verdict.losses.push((step.clone(), DataLoss::default()));
+            }
             Ok(()) => {
                 let loss = steps::data_loss(server, &in_effect, &plan[..at]).await?;
                 verdict.losses.extend(loss.map(|loss| (step.clone(), loss)));
@@ -124,6 +128,13 @@ fn inheriting(step: &Step, present: &Manifest, inherited: &Configs) -> Step {
         _ => {}
     }
     step
+}
+
+/// Whether the step adds partitions to a topic that a new default will have made a compacted one.
+fn grows_once_compacted(step: &Step, present: &Manifest, inherited: &Configs) -> bool {
+    let Step::AddPartitions { topic, .. } = step else { return false };
+    config::is_compacted(inherited)
+        && present.topics.get(topic).is_some_and(|it| !it.configs.contains_key("cleanup.policy"))
 }
 
 fn is_forbidden(failure: &Failure) -> bool {

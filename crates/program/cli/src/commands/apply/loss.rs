@@ -10,6 +10,17 @@ pub(super) const TIERING: &str = "remote.storage.enable";
 
 /// Why the plan needs `--accept-data-loss`, if it does. `losses` are the cluster's counts.
 pub(super) fn objection(plan: &[Step], losses: &[(Step, DataLoss)]) -> Option<String> {
+    let (growths, losses): (Vec<_>, Vec<_>) =
+        losses.iter().partition(|(step, _)| matches!(step, Step::AddPartitions { .. }));
+    let growth = growths.first().map(|(step, _)| {
+        let count = amounts::counted(growths.len(), "compacted topic");
+        format!("the keys of {count} would move and keep their old values, as after \"{step}\"")
+    });
+    let reasons = Vec::from_iter(deletion(plan, &losses).into_iter().chain(growth));
+    (!reasons.is_empty()).then(|| format!("{}; add --accept-data-loss", reasons.join("; ")))
+}
+
+fn deletion(plan: &[Step], losses: &[&(Step, DataLoss)]) -> Option<String> {
     let is_counted = |step: &Step| losses.iter().any(|(counted, _)| counted == step);
     let losing = Vec::from_iter(plan.iter().filter(|it| it.may_lose_records() || is_counted(it)));
     let example = match losses.iter().max_by_key(|(_, loss)| loss.record_count) {
@@ -20,7 +31,7 @@ pub(super) fn objection(plan: &[Step], losses: &[(Step, DataLoss)]) -> Option<St
         None => format!("\"{}\"", losing.first()?),
     };
     let count = amounts::counted(losing.len(), "step");
-    Some(format!("{count} can delete records, such as {example}; add --accept-data-loss"))
+    Some(format!("{count} can delete records, such as {example}"))
 }
 
 impl Step {

@@ -34,12 +34,20 @@ pub(super) async fn check(server: &Server, step: &Step) -> Result<(), Failure> {
     patiently(server, step, Terms { validate_only: true, accept_data_loss: true }).await
 }
 
-/// The stored records that a valid step would remove after the `earlier` ones.
+/// The stored records that a valid step would remove after the `earlier` ones. A compacted topic that grows needs consent too, but the
+/// cluster counts nothing for it.
 pub(super) async fn data_loss(
     server: &Server,
     step: &Step,
     earlier: &[Step],
 ) -> Result<Option<admin::DataLoss>, Failure> {
+    if matches!(step, Step::AddPartitions { .. }) {
+        let terms = Terms { validate_only: true, accept_data_loss: false };
+        return match patiently(server, step, terms).await {
+            Err(failure) if failure.is(ErrorCode::PolicyViolation) => Ok(Some(Default::default())),
+            checked => checked.map(|()| None),
+        };
+    }
     // Topics' own configs can protect them from a new default.
     let shields = match step {
         Step::AlterConfigs(Resource::Topic(_), _) => &[],
@@ -92,7 +100,8 @@ async fn call(server: &Server, step: &Step, terms: Terms) -> Result<(), Failure>
         Step::AddPartitions { topic, to, .. } => {
             let (topic, assignments) = (topic.to_string(), Vec::new());
             let topics = vec![admin::NewPartitions { topic, partition_count: *to, assignments }];
-            let request = admin::CreatePartitionsRequest { topics, validate_only };
+            let request =
+                admin::CreatePartitionsRequest { topics, validate_only, accept_data_loss };
             only(server.answer(admin.create_partitions(request).await)?.topics, |it| it.error)
         }
         Step::AlterConfigs(..) => {

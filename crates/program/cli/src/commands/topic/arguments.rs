@@ -173,12 +173,18 @@ The command names the groups that lose records which they had not read.")]
     },
     /// Add partitions to a topic.
     #[command(after_help = "Example:
-  thalweg topic add-partitions orders --partitions 6")]
+  thalweg topic add-partitions orders --partitions 6
+
+Most keys then go to another partition. In a compacted topic their old values
+stay for good, even after a tombstone, so that needs --accept-data-loss.")]
     AddPartitions {
         name: TopicName,
         /// New total number of partitions.
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
         partitions: u32,
+        /// Allow a compacted topic, whose readers may then end up with old values.
+        #[arg(long)]
+        accept_data_loss: bool,
         #[command(flatten)]
         output: Output,
     },

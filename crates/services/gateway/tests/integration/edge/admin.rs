@@ -38,7 +38,7 @@ async fn a_topic_is_created_described_grown_and_deleted() {
         partition_count: 5,
         assignments: vec![],
     };
-    let request = proto::CreatePartitionsRequest { topics: vec![growth], validate_only: false };
+    let request = proto::CreatePartitionsRequest { topics: vec![growth], ..Default::default() };
     let grown = rig.admin().create_partitions(request).await.unwrap().into_inner();
     assert_eq!(grown.topics[0].error, None);
     let listed = rig.admin().list_topics(proto::ListTopicsRequest::default()).await.unwrap();

@@ -100,7 +100,7 @@ async fn a_request_is_stored_once_through_any_gateway_while_partitions_are_added
             let topic = "orders".to_owned();
             let topics =
                 vec![admin::NewPartitions { topic, partition_count, ..Default::default() }];
-            let request = admin::CreatePartitionsRequest { topics, validate_only: false };
+            let request = admin::CreatePartitionsRequest { topics, ..Default::default() };
             rig.admin().create_partitions(request).await.unwrap();
         }
         let again = ProducerClient::new(channel.clone()).produce(keyed(&token, number)).await;

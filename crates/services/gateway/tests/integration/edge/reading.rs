@@ -84,7 +84,7 @@ async fn refusal(rig: &Rig, request: proto::ReadRequest) -> Error {
 async fn grow(rig: &Rig, partition_count: u32) {
     let topic = "orders".to_owned();
     let topics = vec![admin::NewPartitions { topic, partition_count, ..Default::default() }];
-    let request = admin::CreatePartitionsRequest { topics, validate_only: false };
+    let request = admin::CreatePartitionsRequest { topics, ..Default::default() };
     rig.admin().create_partitions(request).await.unwrap();
 }
 
