@@ -105,8 +105,9 @@ fn write(shell: &Shell, topic: &str, lines: &str) {
 }
 
 fn reject(shell: &Shell, topic: &str, count: usize) {
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let mut queue = QueueClient::new(thalweg_rpc::channel(&shell.0.to_string()).unwrap());
+    tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+        let mut queue =
+            QueueClient::new(thalweg_rpc::channel(&shell.0.to_string()).expect("an address"));
         let (group_id, topics) = ("workers".to_owned(), vec![topic.to_owned()]);
         let take = TakeRequest {
             group_id: group_id.clone(),
@@ -115,7 +116,7 @@ fn reject(shell: &Shell, topic: &str, count: usize) {
             max_wait_ms: 30_000,
             ..Default::default()
         };
-        let taken = queue.take(take).await.unwrap().into_inner().deliveries;
+        let taken = queue.take(take).await.expect("jobs").into_inner().deliveries;
         assert_eq!(taken.len(), count);
         let verdict = Verdict::Reject.into();
         let settlements = taken.into_iter().map(|it| Settlement {
@@ -123,7 +124,10 @@ fn reject(shell: &Shell, topic: &str, count: usize) {
             verdict,
             ..Default::default()
         });
-        queue.settle(SettleRequest { group_id, settlements: settlements.collect() }).await.unwrap();
+        queue
+            .settle(SettleRequest { group_id, settlements: settlements.collect() })
+            .await
+            .expect("an answer");
     });
 }
 
@@ -134,5 +138,5 @@ fn fetch_of_all() -> Vec<u8> {
     let bounds: [&[u8]; 5] = [&[0xff; 4], &zero, &one, &limit, &[0]];
     let topics: [&[u8]; 6] = [&one, b"\0\x01t", &one, &zero, &[0; 8], &limit];
     let request = [header.concat(), bounds.concat(), topics.concat()].concat();
-    [&u32::try_from(request.len()).unwrap().to_be_bytes(), &request[..]].concat()
+    [&u32::try_from(request.len()).expect("it is short").to_be_bytes(), &request[..]].concat()
 }
