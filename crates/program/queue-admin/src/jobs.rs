@@ -11,9 +11,12 @@ pub fn is_queue_config(name: &str) -> bool {
 /// Each record is in one state.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
 pub struct Jobs {
+    /// A worker could take them now.
     pub waiting: i64,
     pub held: i64,
     pub delayed: i64,
+    /// Behind an earlier record with their key.
+    pub blocked: i64,
     /// Given up, and still without their letter.
     pub dying: i64,
 }
@@ -24,12 +27,17 @@ impl Jobs {
         let mut jobs = Self::default();
         for row in partitions {
             let window = row.queue.clone().unwrap_or_default();
-            let others = window.held_records + window.dying_records;
-            jobs.waiting += (row.due_records() - others).max(0);
+            jobs.waiting += row.waiting_records();
             jobs.held += window.held_records;
             jobs.delayed += window.delayed_records;
+            jobs.blocked += window.blocked_records;
             jobs.dying += window.dying_records;
         }
         jobs
+    }
+
+    /// In the order of the fields.
+    pub fn counts(self) -> [i64; 5] {
+        [self.waiting, self.held, self.delayed, self.blocked, self.dying]
     }
 }

@@ -51,7 +51,7 @@ async fn look(
             look_ahead(manager, at, &loaded.state, config).await.map(|()| None)
         }
         // A look must not give the group a position.
-        Err(missing) if missing.code == ErrorCode::GroupIdNotFound && config.needs_records() => {
+        Err(missing) if missing.code == ErrorCode::GroupIdNotFound => {
             let view = manager.host.view(at, config.isolation)?;
             let (start, now) =
                 (first_position(manager, at, &view, config).await?, manager.host.now());

@@ -87,15 +87,15 @@ async fn describe(server: &Server, name: String, format: OutputFormat) -> Result
             .collect();
         return Ok(output::write_json(&facts)?);
     }
-    let partitions = partitions.map(|(row, Jobs { waiting, held, delayed, dying })| {
-        let counts = [row.partition.into(), waiting, held, delayed, dying].map(|it| it.to_string());
-        [std::slice::from_ref(&row.topic), &counts[..], &[output::age(row.lag_ms)]].concat()
+    let partitions = partitions.map(|(row, jobs)| {
+        let place = [row.topic.clone(), row.partition.to_string()];
+        [&place[..], &jobs.counts().map(|it| it.to_string()), &[output::age(row.lag_ms)]].concat()
     });
     let configs = configs.iter().map(|it| vec![it.name.clone(), names::shown(it.value())]);
     let tables = [
         output::table(&Summary::HEADING, vec![summary.row()]),
         output::table(
-            &["topic", "partition", "waiting", "held", "delayed", "dying", "oldest"],
+            &["topic", "partition", "waiting", "held", "delayed", "blocked", "dying", "oldest"],
             partitions.collect(),
         ),
         output::table(&["config", "value"], configs.collect()),
@@ -112,8 +112,8 @@ pub(super) async fn configs(
 }
 
 impl<'a> Summary<'a> {
-    const HEADING: [&'static str; 8] =
-        ["queue", "topics", "workers", "waiting", "held", "delayed", "dying", "dead"];
+    const HEADING: [&'static str; 9] =
+        ["queue", "topics", "workers", "waiting", "held", "delayed", "blocked", "dying", "dead"];
 
     async fn of(server: &Server, lag: &'a proto::GroupLag) -> Result<Self, Failure> {
         let what = format!("queue {}", names::shown(&lag.group_id));
@@ -142,11 +142,10 @@ impl<'a> Summary<'a> {
     }
 
     fn row(&self) -> Vec<String> {
-        let Jobs { waiting, held, delayed, dying } = self.jobs;
         let topics: Vec<_> = self.topics.iter().map(|topic| (*topic).to_owned()).collect();
         let more = if self.dead == Some(LETTERS_COUNTED_MAX) { "+" } else { "" };
         let names = [names::shown(self.queue), output::listed(&topics), self.workers.to_string()];
-        let counts = [waiting, held, delayed, dying].map(|count| count.to_string());
+        let counts = self.jobs.counts().map(|count| count.to_string());
         [&names[..], &counts, &[output::known(self.dead) + more]].concat()
     }
 }

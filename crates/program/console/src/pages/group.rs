@@ -219,7 +219,7 @@ fn window(window: Option<&proto::QueueWindow>) -> Markup {
     let Some(window) = window else { return html! { span.quiet { "no worker" } } };
     let waiting = [
         (window.delayed_records, "delayed"),
-        (window.blocked_records, "behind their key"),
+        (window.blocked_records, "blocked by their key"),
         (window.dying_records, "dying"),
     ];
     html! {

@@ -14,7 +14,7 @@ use crate::html::widgets::{self, Tone, cell};
 use crate::html::{Page, text};
 use crate::problem::Problem;
 use crate::route::Route;
-use crate::survey::Subject;
+use crate::survey::{Point, Subject};
 use crate::visit::Visit;
 
 const STATES: [&str; 4] = ["Waiting", "Held", "Delayed", "Dead"];
@@ -25,11 +25,22 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     if lag.r#type() != GroupType::Share {
         return Err(Problem::not_found("this group is not a queue"));
     }
-    let history = group::history(visit, id, Subject::Queue(id)).await;
+    let jobs = Jobs::of(&lag.partitions);
+    let mut history = group::history(visit, id, Subject::Queue(id)).await;
+    // The survey is some seconds old, and the charts must not contradict the figures above them.
+    if let Some(last) =
+        history.last().filter(|_| lag.partitions.iter().all(|it| it.error.is_none()))
+    {
+        let [waiting, held, delayed] =
+            [jobs.waiting, jobs.held, jobs.delayed].map(|it| Some(it as f64));
+        let now =
+            Point::new(visit.now_ms().max(last.time_ms), [waiting, held, delayed, last.value(3)]);
+        history.push(now);
+    }
     let states = &STATES[..if may_see_letters(visit, &lag) { 4 } else { 3 }];
-    let dying = Jobs::of(&lag.partitions).dying;
-    let dying = (dying > 0)
-        .then(|| ("Dying", widgets::alarming(Tone::Warning, text::counted(dying, "job"))));
+    let blocked = (jobs.blocked > 0).then(|| ("Blocked", cell(text::counted(jobs.blocked, "job"))));
+    let dying = (jobs.dying > 0)
+        .then(|| ("Dying", widgets::alarming(Tone::Warning, text::counted(jobs.dying, "job"))));
     let figures = [
         ("Topics", queues::topics(&lag)),
         ("Workers", cell(lag.members.len())),
@@ -48,7 +59,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
             (group::deletions(visit, id))
         }
         div #jobs data-live {
-            (widgets::figures(figures.into_iter().chain(dying)))
+            (widgets::figures(figures.into_iter().chain(blocked).chain(dying)))
             (group::hidden_topics(&lag))
             @if let Some(window) = failure { p.problem { "Dead letters cannot be written. " (text::sentence(&window.dead_letter_failure)) } }
             div.charts { @for (index, state) in states.iter().enumerate() { (chart((state, Unit::Count("job")), &history, index, None)) } }

@@ -34,6 +34,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
             count(jobs.waiting),
             count(jobs.held),
             count(jobs.delayed),
+            count(jobs.blocked),
             match dead.filter(|_| queue::may_see_letters(visit, lag)) {
                 Some(LETTERS_COUNTED_MAX) => {
                     widgets::alarming(Tone::Bad, text::number(LETTERS_COUNTED_MAX as i64) + "+")
@@ -51,6 +52,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         Number("Waiting"),
         Number("Held"),
         Number("Delayed"),
+        Number("Blocked"),
         Number("Dead"),
         Number("Oldest due job"),
     ];

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! Lag is a difference of offsets, so it includes records removed by compaction. Records removed by retention are not counted. In an
-//! added partition without a committed offset, it begins at the log start. A share group's lag is its unfinished records that are due.
+//! added partition without a committed offset, it begins at the log start. A share group's lag is its unfinished records that are due,
+//! which its partitions' leaders count.
 //!
 //! A coordinator does not know its members' isolation level. A group is taken to read committed records, and so is not blamed for what an open
 //! transaction holds back, unless it has committed an offset beyond the last stable one.
@@ -18,6 +19,7 @@ use futures_util::{StreamExt as _, stream};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::{FetchPartition, Fetched, OffsetQuery};
 use thalweg_rpc::Error;
+use thalweg_share_core::ShareConfig;
 use thalweg_types::access::Operation::Describe;
 use thalweg_types::{ErrorCode, IsolationLevel, Offset};
 
@@ -122,8 +124,7 @@ pub(crate) async fn lag(
         share::add_share_partitions(call, group, &unfinished, &mut rows).await;
     }
     if with_time {
-        let is_scheduled = queue.as_ref().is_some_and(|config| config.is_scheduled);
-        add_times(call, &mut rows, &ends, is_scheduled).await;
+        add_times(call, &mut rows, &ends, queue.as_ref()).await;
     }
     let dead_letter_topic =
         queue.and_then(|config| Some(config.dead_letters?.topic.to_string())).unwrap_or_default();
@@ -262,14 +263,20 @@ async fn add_times(
     call: &Call,
     rows: &mut BTreeMap<Name, proto::PartitionLag>,
     ends: &BTreeMap<Name, Result<Ends, Error>>,
-    is_scheduled: bool,
+    queue: Option<&ShareConfig>,
 ) {
+    let is_scheduled = queue.is_some_and(|config| config.is_scheduled);
     let looks = rows.iter_mut().filter_map(|(name, row)| {
         // A row with a lag and no committed offset is that of an added partition.
         let committed = row.lag_records.map(|_| row.committed_offset.unwrap_or(0))?;
         let ends = *ends.get(name)?.as_ref().ok()?;
         Some(async move {
-            let (isolation, end) = view(committed, ends);
+            let (assumed, end) = view(committed, ends);
+            // Aborted records are jobs of a queue that delivers them.
+            let isolation = match queue.map(|config| config.isolation) {
+                Some(IsolationLevel::ReadUncommitted) => IsolationLevel::ReadUncommitted,
+                _ => assumed,
+            };
             let first_due = row.queue.as_ref().and_then(|window| window.first_due_offset);
             let from = Offset(committed.max(first_due.unwrap_or(0))).max(ends.start);
             let first = if from < end {

@@ -79,7 +79,7 @@ async fn look(
     call: &Call,
     rotation: &mut Rotation,
 ) -> Result<(BTreeMap<Labels, TopicLag>, usize), Error> {
-    let listed = describe::list(call).await?.items;
+    let listed = describe::list(call, false).await?.items;
     let group_count = listed.len();
     let look_at = |group: proto::GroupListing| async move {
         let lag = lag::lag(call, &group.group_id, true, |_| true).await;
@@ -145,11 +145,7 @@ fn by_topic(lag: &proto::GroupLag) -> BTreeMap<Labels, TopicLag> {
         topic.records = topic.records.saturating_add(records);
         topic.ms = topic.ms.max(row.lag_ms);
         if lag.r#type() == proto::GroupType::Share {
-            let (jobs, window) =
-                (topic.jobs.get_or_insert_default(), row.queue.clone().unwrap_or_default());
-            let others = window.held_records + window.blocked_records + window.dying_records;
-            jobs.waiting += (row.due_records() - others).max(0);
-            jobs.held += window.held_records;
+            topic.jobs.get_or_insert_default().add(row);
         }
     }
     topics

@@ -41,7 +41,7 @@ pub(crate) fn config(shared: &Shared, group: &str) -> ShareConfig {
     shared.feed.with_image(|image| ShareConfig::of(|name| value_of_group(image, &group, name)))
 }
 
-pub(super) async fn describe(call: &Call, group: &str) -> Result<proto::GroupDescription, Error> {
+pub(crate) async fn describe(call: &Call, group: &str) -> Result<proto::GroupDescription, Error> {
     let request = ShareGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
     let answer = call.ask(CoordinatorKey::Group(group), request, 1).await?;
     let Response::ShareGroupDescribe(mut answer) = answer.response else {
@@ -110,7 +110,7 @@ pub(super) async fn add_unread(call: &Call, start: ShareStart, starts: &mut BTre
     }
 }
 
-/// Takes the finished and the delayed records out of the rows' lag, and adds what the leaders know.
+/// Lets the rows' lag count only the jobs that are due, and adds what the leaders know.
 pub(super) async fn add_share_partitions(
     call: &Call,
     group: &str,
@@ -139,12 +139,19 @@ pub(super) async fn add_share_partitions(
     windows.extend(others);
     for (name, row) in rows {
         row.queue = place(name).and_then(|at| windows.remove(&at));
-        let Some(window) = &row.queue else { continue };
-        let Some(first_due) = window.first_due_offset else { continue };
-        // Transaction markers between delayed records would otherwise remain as lag.
-        let due_max = row.log_end_offset() - row.held_records - first_due;
-        row.lag_records =
-            row.lag_records.map(|lag| (lag - window.delayed_records).min(due_max).max(0));
+        let end = row.log_end_offset() - row.held_records;
+        let (Some(window), Some(lag)) = (&mut row.queue, &mut row.lag_records) else { continue };
+        if *lag == 0 {
+            // Its leader was not asked to look, and may not know yet that the group was reset.
+            (window.held_records, window.delayed_records, window.blocked_records) = (0, 0, 0);
+            (window.counted_records, window.blocking_records, window.blocking_offset) =
+                (0, 0, None);
+        } else if let Some(counted_end) = window.counted_end_offset {
+            *lag = window.counted_records + (end - counted_end).max(0);
+        } else if let Some(first_due) = window.first_due_offset {
+            // Transaction markers between delayed records would otherwise remain as lag.
+            *lag = (*lag - window.delayed_records).min(end - first_due).max(0);
+        }
     }
 }
 

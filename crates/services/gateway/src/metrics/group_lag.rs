@@ -7,6 +7,16 @@ use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
+use thalweg_proto::admin::v1::PartitionLag;
+
+/// The name and the help of a metric for each state of a job.
+const JOB_STATES: [(&str, &str); 5] = [
+    ("queue_waiting_jobs", "Jobs of a queue that are due, and that a worker could take now"),
+    ("queue_held_jobs", "Jobs of a queue that workers have acquired"),
+    ("queue_delayed_jobs", "Jobs of a queue that wait for a retry or for their delivery time"),
+    ("queue_blocked_jobs", "Jobs of a queue that wait for an earlier one with their key"),
+    ("queue_dying_jobs", "Jobs of a queue that wait for their dead letter to be written"),
+];
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, EncodeLabelSet)]
 pub(crate) struct Labels {
@@ -18,8 +28,7 @@ pub(crate) struct Labels {
 pub(crate) struct LagMetrics {
     records: Family<Labels, Gauge>,
     seconds: Family<Labels, Gauge<f64, AtomicU64>>,
-    waiting_jobs: Family<Labels, Gauge>,
-    held_jobs: Family<Labels, Gauge>,
+    jobs: [Family<Labels, Gauge>; JOB_STATES.len()],
     left_out: Gauge,
     shown: parking_lot::Mutex<Vec<Labels>>,
 }
@@ -34,12 +43,22 @@ pub(crate) struct TopicLag {
     pub(crate) jobs: Option<Jobs>,
 }
 
-/// The jobs of a queue that need a worker.
+/// The unfinished jobs of a queue, in the order of [`JOB_STATES`].
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub(crate) struct Jobs {
-    /// A worker could take them now.
-    pub(crate) waiting: i64,
-    pub(crate) held: i64,
+pub(crate) struct Jobs([i64; JOB_STATES.len()]);
+
+impl Jobs {
+    pub(crate) fn add(&mut self, row: &PartitionLag) {
+        let window = row.queue.clone().unwrap_or_default();
+        let counts = [
+            row.waiting_records(),
+            window.held_records,
+            window.delayed_records,
+            window.blocked_records,
+            window.dying_records,
+        ];
+        self.0.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
+    }
 }
 
 impl LagMetrics {
@@ -55,16 +74,9 @@ impl LagMetrics {
             Unit::Seconds,
             self.seconds.clone(),
         );
-        registry.register(
-            "queue_waiting_jobs",
-            "Jobs of a queue that are due, and that a worker could take now",
-            self.waiting_jobs.clone(),
-        );
-        registry.register(
-            "queue_held_jobs",
-            "Jobs of a queue that workers have acquired",
-            self.held_jobs.clone(),
-        );
+        for ((name, help), family) in JOB_STATES.into_iter().zip(&self.jobs) {
+            registry.register(name, help, family.clone());
+        }
         registry.register(
             "group_lag_left_out",
             "Groups whose lag is not reported because there are too many groups or the lookup \
@@ -81,13 +93,13 @@ impl LagMetrics {
             self.seconds.remove(labels);
         }
         for labels in shown.iter().filter(|it| found.get(it).is_none_or(|lag| lag.jobs.is_none())) {
-            self.waiting_jobs.remove(labels);
-            self.held_jobs.remove(labels);
+            for family in &self.jobs {
+                family.remove(labels);
+            }
         }
         for (labels, lag) in &found {
-            if let Some(jobs) = lag.jobs {
-                self.waiting_jobs.get_or_create(labels).set(jobs.waiting);
-                self.held_jobs.get_or_create(labels).set(jobs.held);
+            for (family, count) in self.jobs.iter().zip(lag.jobs.into_iter().flat_map(|it| it.0)) {
+                family.get_or_create(labels).set(count);
             }
             self.records.get_or_create(labels).set(lag.records);
             if let Some(ms) = lag.ms {

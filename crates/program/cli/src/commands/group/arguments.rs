@@ -44,9 +44,9 @@ BEHIND is the age of the first unread record. A dash means that the value is
 unknown or that no offset was committed. LAG leaves out the records behind an
 open transaction; a note on standard error names that transaction. For a share
 group, COMMITTED is the oldest record that is not yet acknowledged or archived,
-and LAG counts all such records. Of these, HELD are acquired by members,
-DELAYED wait for a delay to end, BLOCKED wait for an earlier record with the
-same key, and DYING wait for their dead letter to be written.")]
+and LAG counts those that are due. Of these, HELD are acquired by members,
+BLOCKED wait for an earlier record with the same key, and DYING wait for their
+dead letter to be written. DELAYED are not due yet.")]
     Lag {
         /// Groups to show [default: all].
         #[arg(value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]

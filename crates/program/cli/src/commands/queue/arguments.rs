@@ -14,9 +14,13 @@ group` to reset or delete it, and `thalweg dlq` for its dead letters.")]
 pub(crate) enum Queue {
     /// Set up a queue with its topic, its retries and its dead letters.
     Create(Box<Create>),
-    /// Count every queue's available, acquired, delayed and dead-lettered jobs.
+    /// Count every queue's jobs, by their state.
     #[command(after_help = "Example:
-  thalweg queue list")]
+  thalweg queue list
+
+A worker could take the WAITING jobs now, and workers have the HELD ones.
+DELAYED wait for a delay to end, BLOCKED for an earlier job with their key, and
+DYING for their dead letter to be written. DEAD are the pending dead letters.")]
     List(Output),
     /// Show a queue's configs, and its jobs in each partition.
     #[command(after_help = "Example:

@@ -29,8 +29,8 @@ fn a_queue_is_created_once_and_counts_its_jobs() {
     assert!(refusal(&server, create).contains("already exists"));
     server.ok(&format!("{create} --from latest --if-not-exists"));
     let counts = json!({
-        "queue": "jobs", "topics": ["jobs"], "workers": 0, "waiting": 2, "held": 1, "delayed": 1, "dying": 0, "dead": 1,
-        "filtered": false,
+        "queue": "jobs", "topics": ["jobs"], "workers": 0, "waiting": 2, "held": 1, "delayed": 1, "blocked": 0, "dying": 0,
+        "dead": 1, "filtered": false,
     });
     wait_until("the letter is written", || server.json("queue list") == [counts.clone()]);
     let described = server.ok("queue describe jobs");

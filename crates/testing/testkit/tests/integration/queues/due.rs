@@ -11,7 +11,7 @@ use super::{FEW_PARTITIONS, produce};
 
 const DAY_MS: i64 = 86_400_000;
 
-fn start(test: &str) -> Option<Server> {
+pub(super) fn start(test: &str) -> Option<Server> {
     let settings = [&FEW_PARTITIONS[..], &[("gateway.group_lag_interval_ms", "100")]].concat();
     Server::start_with(test, &settings)
 }
@@ -26,7 +26,7 @@ fn schedule(server: &Server, partition: i32, in_ms: i64) {
 }
 
 /// The queue's series whose names begin with `thalweg_gateway_` and `name`.
-fn series(server: &Server, name: &str) -> Vec<(String, f64)> {
+pub(super) fn series(server: &Server, name: &str) -> Vec<(String, f64)> {
     let metrics = cluster::get(server.http(), "/metrics").expect("it answers");
     let lines = metrics.lines().filter(|line| line.starts_with(&format!("thalweg_gateway_{name}")));
     let samples = lines
@@ -105,7 +105,7 @@ fn the_autoscaler_of_the_guide_counts_the_jobs_that_need_a_worker() {
     let mut jobs = Vec::new();
     wait_until("two jobs wait and one is held", || {
         jobs = series(&server, "queue_");
-        jobs.iter().map(|(_, value)| *value).eq([2.0, 1.0])
+        jobs.iter().map(|(_, value)| *value).eq([2.0, 1.0, 1.0, 1.0, 0.0])
     });
 
     let guide = documents::read("docs/guides/queues.md");

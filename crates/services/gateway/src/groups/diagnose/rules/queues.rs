@@ -20,14 +20,10 @@ pub(super) fn judge(watched: &Watched) -> Vec<proto::Diagnosis> {
     let is_worked_on = !last.members.is_empty()
         || super::committed(watched) > 0
         || windows(watched).any(|(_, it)| it.held_records > 0);
-    let lacks_workers = |row: &Row| {
-        let held_or_blocked = |it: &proto::QueueWindow| it.held_records + it.blocked_records;
-        row.due_records() > row.queue.as_ref().map_or(0, held_or_blocked)
-    };
     if !is_worked_on {
         found.push(nobody(last));
     } else if found.is_empty()
-        && last.partitions.iter().any(|row| is_behind(row, watched) && lacks_workers(row))
+        && last.partitions.iter().any(|row| is_behind(row, watched) && row.waiting_records() > 0)
     {
         let finding = format!("{} records are due. {}.", last.lag_records, trend(watched));
         found.push(told(
