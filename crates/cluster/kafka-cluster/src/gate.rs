@@ -24,9 +24,12 @@ mod whole;
 use std::sync::Arc;
 
 use thalweg_access::{Authorizer, Refusal, Rights};
-use thalweg_kafka::{ApiKey, ApiTable, Backend, Features, Reply, Request, RequestContext};
+use thalweg_kafka::{
+    ApiKey, ApiTable, Backend, Features, Recalls, Reply, Request, RequestContext, Response,
+};
 use thalweg_metadata_core::GROUP_VERSION;
 use thalweg_metadata_core::access::Mode;
+use thalweg_metadata_core::config::is_bookkeeping;
 use thalweg_types::access::Operation::ClusterAction;
 use thalweg_types::{Caller, ErrorCode};
 
@@ -123,6 +126,10 @@ impl<B: Backend> Backend for Gate<B> {
         self.backend.is_short_of_memory()
     }
 
+    fn recalls(&self) -> Option<&Recalls> {
+        self.backend.recalls()
+    }
+
     async fn handle(self: &Arc<Self>, mut context: RequestContext, mut request: Request) -> Reply {
         let (caller, version) = (Arc::clone(&context.caller), context.api_version);
         // The protocol has no error for a failed admission. The client reconnects, and then authenticates or finds another node.
@@ -141,6 +148,11 @@ impl<B: Backend> Backend for Gate<B> {
             && rights.mode() == Mode::On
         {
             response::review(rights, version, answer);
+        }
+        if let Reply::Response(Response::ListGroups(listed)) = &mut reply {
+            // Tools would show these as stuck consumers, and reset them with all the others.
+            let image = self.authorizer.feed().image();
+            listed.groups.retain(|it| !is_bookkeeping(&image, &it.group_id, &it.protocol_type));
         }
         match refused {
             Some(refused) => response::with_refused(reply, *refused),

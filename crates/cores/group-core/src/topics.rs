@@ -49,6 +49,11 @@ pub trait Topics {
         false
     }
 
+    /// Whether Thalweg keeps records of its own in the offsets of a group with this name.
+    fn is_bookkeeping(&self, _group: &GroupId) -> bool {
+        false
+    }
+
     /// The partition's present epoch, if that is known.
     fn leader_epoch(&self, _at: TopicIdPartition) -> Option<LeaderEpoch> {
         None

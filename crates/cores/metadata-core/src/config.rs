@@ -14,6 +14,7 @@ mod describe;
 mod group;
 mod lags;
 mod letters;
+pub mod queue;
 mod remote_log;
 mod topic;
 mod unknown;
@@ -28,7 +29,10 @@ pub use describe::{
     describe_topic,
 };
 pub(crate) use describe::{default_min_in_sync, value_on};
-pub use group::{GroupConfig, describe_group, reads_added_partitions, value_of_group};
+pub use group::{
+    GroupConfig, bookkeeping, describe_group, is_bookkeeping, reads_added_partitions,
+    value_of_group,
+};
 pub(crate) use group::{check_group, check_group_defaults};
 pub(crate) use lags::check_compaction_lags;
 pub use remote_log::{BackupConfig, TieringConfig};

@@ -43,7 +43,7 @@ pub use entry::{Entry, entries};
 pub use last_values::LastValues;
 pub use owners::Owners;
 pub use pace::{Pace, Progress};
-pub use selection::{Patterns, RETURN_GROUP, Selection, application_of};
+pub use selection::{Patterns, Selection, application_of};
 
 /// Where a log begins and ends, as its readers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,9 +1,8 @@
 //! The topics and groups that a mirror is about.
 
-use crate::configs::REPARTITION_ENDINGS;
+use thalweg_types::RETURN_GROUP;
 
-/// The source's group whose offsets mark the partitions that have returned while this cluster was down (N8).
-pub const RETURN_GROUP: &str = "thalweg-mirror-returned";
+use crate::configs::REPARTITION_ENDINGS;
 
 /// Names, in which `*` stands for any run of characters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -10,10 +10,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::BytesMut;
 use thalweg_env::Clock;
+use thalweg_mirror_core::Direction;
 use thalweg_mirror_core::round::{Committed, Offsets};
 use thalweg_mirror_core::survey::{Pair, Survey};
-use thalweg_mirror_core::{Direction, RETURN_GROUP};
-use thalweg_types::{ErrorCode, LeaderEpoch, Offset, ProducerId, TopicName, TopicPartition};
+use thalweg_types::{
+    ErrorCode, LeaderEpoch, Offset, ProducerId, RETURN_GROUP, TopicName, TopicPartition,
+};
 
 use crate::{Clusters, Commit, Error, Group};
 

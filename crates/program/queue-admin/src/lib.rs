@@ -24,7 +24,7 @@ use tonic::{Response, Status};
 pub use cause::{SimilarCauses, cause_kind};
 pub use jobs::{Jobs, is_queue_config};
 pub use letter::{Choice, Letter, Origin};
-pub use pending::{LETTERS_COUNTED_MAX, Pending, Tally, progress_group};
+pub use pending::{LETTERS_COUNTED_MAX, Pending, Tally};
 pub use redrive::{IfMissing, Redrive, Sent};
 
 /// A gateway as its caller reaches it, with that caller's patience and errors.

@@ -9,6 +9,7 @@ use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_rpc::MESSAGE_BYTES_MAX;
+use thalweg_types::progress_group;
 
 use crate::progress::{Progress, SPAN_MAX};
 use crate::{Choice, Fault, Gateway, Letter, Origin, answer, check};
@@ -245,11 +246,6 @@ impl Tally {
         let counted = reached.map(|((index, (now, _)), stored)| (*index, (stored, now.next)));
         Ok(Self { count, is_complete, counted: counted.collect(), topic: pending.topic })
     }
-}
-
-/// Also the transactional id of a redrive. The coordinator knows this suffix, and never expires such a group's offsets.
-pub fn progress_group(group: &str) -> String {
-    format!("{group}.dead-letters")
 }
 
 /// The dead-letter topic, those that the group reads, and whether permissions hide some of those.

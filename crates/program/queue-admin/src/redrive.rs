@@ -10,8 +10,8 @@ use prost::Message as _;
 use thalweg_proto::consumer::v1::{OffsetToCommit, Record};
 use thalweg_proto::producer::v1 as proto;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
+use thalweg_types::progress_group;
 
-use crate::pending::progress_group;
 use crate::{Choice, Fault, Gateway, Letter, Origin, Pending, answer};
 
 const MAY_BE_HIDDEN: &str = "your permissions hide some topics of this group, and a dead letter may belong to one of them; \

@@ -10,7 +10,7 @@ use thalweg_group_core as core;
 use thalweg_group_core::{Client, GroupCall, Groups, OwnTimes, TopicFacts, Topics, share, streams};
 use thalweg_metadata_core::access::Mode;
 use thalweg_metadata_core::config::{
-    GroupConfig, StaticConfigs, TopicConfig, reads_added_partitions, value_of_group,
+    GroupConfig, StaticConfigs, TopicConfig, bookkeeping, reads_added_partitions, value_of_group,
 };
 use thalweg_metadata_core::{
     ADDED_PARTITIONS_LEVEL, Image, Record as Fact, SHARE_TOPICS_LEVEL, THALWEG_VERSION,
@@ -292,6 +292,10 @@ impl Topics for ImageTopics<'_> {
 
     fn reads_added_partitions(&self, group: &GroupId) -> bool {
         reads_added_partitions(&self.image, group)
+    }
+
+    fn is_bookkeeping(&self, group: &GroupId) -> bool {
+        bookkeeping(&self.image, group.as_str()).is_some()
     }
 
     fn leader_epoch(&self, at: TopicIdPartition) -> Option<LeaderEpoch> {

@@ -85,7 +85,12 @@ def logs(clients: Clients) -> Iterator[str]:
 
 
 def groups(clients: Clients) -> Iterator[str]:
-    for group, protocol, _, kind in again(clients.server(clients.nodes.coordinator).groups):
+    listed = {group: (protocol, kind) for group, protocol, _, kind in again(clients.server(clients.nodes.coordinator).groups)}
+    # Only releases up to 0.6.0 list a queue's progress through its dead letters.
+    for progress in [f"{group}.dead-letters" for group, (_, kind) in listed.items() if kind == "share"]:
+        if progress not in listed and clients.at_group(progress, partial(Server.committed, group=progress)):
+            listed[progress] = ("", "classic")
+    for group, (protocol, kind) in sorted(listed.items()):
         yield f"group {group} type {kind} protocol {protocol!r}"
         for key, value in clients.server().configs(32, group):
             yield f"config of group {group}: {key}={value}"

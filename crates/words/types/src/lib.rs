@@ -8,6 +8,7 @@
 
 pub mod access;
 mod agreed_time;
+mod bookkeeping;
 mod caller;
 pub mod coordination;
 mod coordinator_key;
@@ -29,6 +30,7 @@ mod transaction;
 mod uuid;
 
 pub use agreed_time::{AgreedTime, CLOCK_SKEW_MS_MAX, ClusterTime, FutureTimes};
+pub use bookkeeping::{Bookkeeping, RETURN_GROUP, progress_group};
 pub use caller::{Caller, Identity, Proof};
 pub use coordinator_key::{CoordinatorKey, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use credential::{SCRAM_ITERATIONS, ScramCredential, ScramMechanism};

@@ -239,7 +239,7 @@ impl Groups {
         let check = match group {
             _ if partitions > step.config.call_partitions_max => Err(ErrorCode::InvalidRequest),
             Some(group) => group.check_offset_delete(),
-            None if self.offsets.has(&delete.group) => Ok(()),
+            None if self.offsets.has(&delete.group) => check_may_forget(step, &delete.group),
             None => Err(ErrorCode::GroupIdNotFound),
         };
         if let Err(error) = check {
@@ -324,13 +324,18 @@ impl Groups {
     fn delete_one(&mut self, step: &mut Step<'_>, id: &GroupId) -> Result<(), ErrorCode> {
         match self.groups.get_mut(id) {
             Some(group) => group.delete()?,
-            None if self.offsets.has(id) => {}
+            None if self.offsets.has(id) => check_may_forget(step, id)?,
             None => return Err(ErrorCode::GroupIdNotFound),
         }
         self.offsets.delete_group(step, id);
         self.remove_group(step, id);
         Ok(())
     }
+}
+
+/// For a group that only has offsets. Without those of a queue's bookkeeping, every dead letter would be pending again.
+fn check_may_forget(step: &Step<'_>, id: &GroupId) -> Result<(), ErrorCode> {
+    if step.topics.is_bookkeeping(id) { Err(ErrorCode::PolicyViolation) } else { Ok(()) }
 }
 
 fn check_size(step: &Step<'_>, commit: &CommitOffsets) -> Result<(), ErrorCode> {

@@ -3,7 +3,7 @@
 //!
 //! A round visits all groups in name order. It runs in parts, so that requests do not wait long behind it.
 
-use thalweg_types::{GroupId, Moment, TopicName};
+use thalweg_types::{Bookkeeping, GroupId, Moment, TopicName};
 
 use super::{AnyGroup, Groups};
 use crate::offsets::Expiry;
@@ -14,10 +14,6 @@ const LOOKED_AT_MAX: usize = 10_000;
 
 /// Tombstones written in one part. They fit into one append.
 const TOMBSTONES_MAX: usize = 1_000;
-
-/// The group `GROUP.dead-letters` records which dead letters of a share group are dealt with (ADR 44). It has no members, and may be idle
-/// for months. Without its offsets, those letters would be sent back again.
-const DEAD_LETTERS_SUFFIX: &str = ".dead-letters";
 
 /// The progress of the current round.
 #[derive(Debug, Default)]
@@ -101,9 +97,10 @@ impl Groups {
             return (0, group.purge_share_partitions(step));
         }
         let group = self.groups.get(id);
-        let expiry = match id.as_str().ends_with(DEAD_LETTERS_SUFFIX) {
-            true => Expiry::Never,
-            false => group.map_or(Expiry::SinceCommit, AnyGroup::expiry),
+        let expiry = match Bookkeeping::named(id.as_str()) {
+            // It may be idle for months. Without its offsets, the letters would be sent back again.
+            Some(Bookkeeping::DeadLetters { .. }) => Expiry::Never,
+            _ => group.map_or(Expiry::SinceCommit, AnyGroup::expiry),
         };
         let written = step.effects.records.len();
         let is_subscribed =

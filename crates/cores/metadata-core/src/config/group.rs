@@ -10,7 +10,7 @@
 //!
 //! A group need not exist to have configs, and keeps them when it is deleted.
 
-use thalweg_types::GroupId;
+use thalweg_types::{Bookkeeping, GroupId};
 
 use super::definition::InvalidConfig;
 use super::describe::Resolver;
@@ -88,6 +88,22 @@ pub fn value_of_group<'a>(image: &'a Image, group: &GroupId, name: &str) -> Opti
             .config(&ConfigResource::Cluster, of_brokers)
             .or_else(|| broker_config(of_brokers)?.default)
     })
+}
+
+/// What Thalweg keeps in the offsets of this group, unless consumers have joined it. A queue's configs outlive its group, and so does this.
+pub fn bookkeeping<'a>(image: &Image, group: &'a str) -> Option<Bookkeeping<'a>> {
+    Bookkeeping::named(group).filter(|it| match *it {
+        Bookkeeping::DeadLetters { queue } => {
+            value_of_group(image, &GroupId::from(queue), "errors.deadletterqueue.topic.name")
+                .is_some_and(|topic| !topic.is_empty())
+        }
+        Bookkeeping::MirrorReturns => true,
+    })
+}
+
+/// For a listed group. It has a protocol type once consumers have joined it.
+pub fn is_bookkeeping(image: &Image, group: &str, protocol_type: &str) -> bool {
+    protocol_type.is_empty() && bookkeeping(image, group).is_some()
 }
 
 /// Every config of a group; whether it exists does not matter.

@@ -9,7 +9,7 @@ use thalweg_mirror_core::Direction;
 use thalweg_mirror_core::configs::is_repartition_topic;
 use thalweg_mirror_core::survey::{Pair, Standing, Survey, Topic};
 use thalweg_mirror_core::way_back::check_not_overtaken;
-use thalweg_types::{Offset, TopicPartition};
+use thalweg_types::{Offset, RETURN_GROUP, TopicPartition};
 use tokio::time::Instant;
 
 use super::Copier;
@@ -106,10 +106,7 @@ async fn trim(
         return Ok(Vec::new());
     }
     let mut readers = BTreeMap::new();
-    for position in clusters
-        .positions(Direction::Forward, &|id| id != thalweg_mirror_core::RETURN_GROUP, false)
-        .await?
-    {
+    for position in clusters.positions(Direction::Forward, &|id| id != RETURN_GROUP, false).await? {
         let position = match position {
             // It is another team's, and this user cannot know what it reads.
             Err(error) if error.is_final => continue,

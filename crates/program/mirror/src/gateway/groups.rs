@@ -13,8 +13,9 @@ use crate::{Error, Group, GroupOffsets};
 pub(super) async fn list(
     target: &Gateway<impl Transport + Clone + Sync>,
 ) -> Result<Vec<Group>, Error> {
-    let (mut listed, mut request, mut has_more) =
-        (Vec::new(), admin::ListGroupsRequest::default(), true);
+    // A queue's progress through its dead letters moves with it.
+    let mut request = admin::ListGroupsRequest { include_internal: true, ..Default::default() };
+    let (mut listed, mut has_more) = (Vec::new(), true);
     while has_more {
         let page = target.call(target.admin().list_groups(request.clone())).await?;
         page.unreached.into_iter().try_for_each(|coordinator| refusal(coordinator.error))?;

@@ -12,7 +12,7 @@ use thalweg_kafka_codec::messages::{
 };
 use thalweg_mirror_core::round::{Committed, Offsets};
 use thalweg_types::access::Operation;
-use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, progress_group};
 use tokio::time::{Instant, sleep};
 
 use super::{Kafka, check, partition};
@@ -46,7 +46,30 @@ pub(super) async fn list(kafka: &Kafka) -> Result<Vec<Group>, Error> {
         has_members: !["empty", "dead"].contains(&group.state.to_ascii_lowercase().as_str()),
         id: group.id,
     });
-    Ok(groups.collect())
+    let mut groups = Vec::from_iter(groups);
+    groups.extend(progress_groups(kafka, &groups).await?);
+    groups.sort_by(|one, other| one.id.cmp(&other.id));
+    Ok(groups)
+}
+
+/// The groups that say which of the queues' dead letters are dealt with. Thalweg does not list them.
+async fn progress_groups(kafka: &Kafka, listed: &[Group]) -> Result<Vec<Group>, Error> {
+    let names = listed.iter().filter(|it| it.is_queue).map(|it| progress_group(&it.id));
+    let names = Vec::from_iter(names.filter(|name| listed.iter().all(|it| it.id != *name)));
+    let asked = Vec::from_iter(names.iter().map(String::as_str));
+    let described = kafka.admin().await?.describe_groups(&asked).await;
+    let is_absent = |code| {
+        matches!(code, Some(ErrorCode::GroupIdNotFound | ErrorCode::GroupAuthorizationFailed))
+    };
+    let mut found = Vec::new();
+    for (id, result) in described.iter() {
+        match result {
+            Ok(_) => found.push(Group { id: id.clone(), is_queue: false, has_members: false }),
+            Err(error) if is_absent(error.code) => {}
+            Err(error) => return Err(error.clone().into()),
+        }
+    }
+    Ok(found)
 }
 
 pub(super) async fn offsets(

@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_metadata_core::{HaltCause, Mirror, MirrorState};
-use thalweg_mirror_core::RETURN_GROUP;
 use thalweg_mirror_core::round::Offsets;
-use thalweg_types::{Offset, PartitionIndex, TopicPartition};
+use thalweg_types::{Offset, PartitionIndex, RETURN_GROUP, TopicPartition};
 
 use crate::log::Log;
 use crate::programs::{NIGHTLY, WORKER, position};

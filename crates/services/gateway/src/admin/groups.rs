@@ -57,7 +57,7 @@ pub(super) async fn list(
             keep_visible(&mut items, |it| rights.allows(DescribeConfigs.on_group(&it.group_id)));
         (items, Vec::new(), filtered)
     } else {
-        let Listed { mut items, unreached } = groups::list(call).await?;
+        let Listed { mut items, unreached } = groups::list(call, request.include_internal).await?;
         let filtered = !rights.allows(Describe.on_cluster())
             && keep_visible(&mut items, |it| rights.allows(Describe.on_group(&it.group_id)));
         let passes = |filter: &[i32], value: i32| filter.is_empty() || filter.contains(&value);
@@ -205,6 +205,7 @@ pub(super) async fn delete_offsets(
         Ok(proto::GroupType::Share) => {
             share::delete_offsets(call, group, &topic, partitions).await?
         }
+        Err(error) if error.code == ErrorCode::PolicyViolation => return Err(error),
         _ => offsets::delete(call, group, &topic, partitions).await?,
     };
     let answer =

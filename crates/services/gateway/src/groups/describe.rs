@@ -5,6 +5,7 @@ use thalweg_kafka::messages::{
     ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest,
     Response, consumer_group_describe as consumer, describe_groups as classic,
 };
+use thalweg_metadata_core::config::{bookkeeping, is_bookkeeping};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::{CoordinatorKey, ErrorCode};
@@ -19,8 +20,17 @@ const DESCRIBE_VERSION: i16 = 6;
 const LIST_VERSION: i16 = 5;
 const DELETE_VERSION: i16 = 2;
 
-pub(crate) async fn list(call: &Call) -> Result<Listed<proto::GroupListing>, Error> {
-    list_all(call, ListGroupsRequest::default(), LIST_VERSION, listing, |it| &it.group_id).await
+pub(crate) async fn list(
+    call: &Call,
+    with_bookkeeping: bool,
+) -> Result<Listed<proto::GroupListing>, Error> {
+    let request = ListGroupsRequest::default();
+    let mut listed = list_all(call, request, LIST_VERSION, listing, |it| &it.group_id).await?;
+    if !with_bookkeeping {
+        let image = call.image();
+        listed.items.retain(|it| !is_bookkeeping(&image, &it.group_id, &it.protocol_type));
+    }
+    Ok(listed)
 }
 
 fn listing(answer: Result<Response, Error>) -> Result<Vec<proto::GroupListing>, Error> {
@@ -36,6 +46,7 @@ fn listing(answer: Result<Response, Error>) -> Result<Vec<proto::GroupListing>, 
 }
 
 /// Describes a group as Kafka's tools do: each type has its own call, which finds no other, so they are tried in turn.
+/// It refuses Thalweg's own bookkeeping, which therefore has no lag or diagnosis, and cannot be reset.
 pub(crate) async fn describe(call: &Call, group: &str) -> Result<proto::GroupDescription, Error> {
     let request =
         ConsumerGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
@@ -52,6 +63,9 @@ pub(crate) async fn describe(call: &Call, group: &str) -> Result<proto::GroupDes
     let Response::DescribeGroups(mut answer) = answer else { return Err(unexpected()) };
     let found = answer.groups.pop().ok_or_else(unexpected)?;
     let Err(error) = check(found.error_code, found.error_message.as_deref(), group) else {
+        if found.protocol_type.is_empty() {
+            check_name(call, group)?;
+        }
         return Ok(classic_group(found));
     };
     let is_missing = |error: &Error| error.code == ErrorCode::GroupIdNotFound;
@@ -75,8 +89,18 @@ pub(crate) async fn delete(call: &Call, group: &str) -> Result<(), Error> {
     let answer = call.ask(CoordinatorKey::Group(group), request, DELETE_VERSION).await?;
     let Response::DeleteGroups(response) = &answer.response else { return Err(unexpected()) };
     let result = response.results.last().ok_or_else(unexpected)?;
+    if result.error_code == ErrorCode::PolicyViolation.code() {
+        check_name(call, group)?;
+    }
     // An earlier attempt of this call may have deleted the group.
     check(result.error_code, None, group).map_err(|error| answer.with_outcome(error))
+}
+
+/// Fails if Thalweg keeps records of its own under this name.
+pub(super) fn check_name(call: &Call, group: &str) -> Result<(), Error> {
+    let Some(purpose) = bookkeeping(&call.image(), group) else { return Ok(()) };
+    let message = format!("{} is Thalweg's own: {purpose}", what(group));
+    Err(Error::new(ErrorCode::PolicyViolation, message).not_applied())
 }
 
 pub(super) fn check(code: i16, message: Option<&str>, group: &str) -> Result<(), Error> {

@@ -96,7 +96,7 @@ async fn check_empty(call: &Call, group: &str) -> Result<proto::GroupType, Error
     let (group_type, members) = match describe::describe(call, group).await {
         Ok(description) => (description.r#type(), description.members),
         Err(error) if error.code == ErrorCode::GroupIdNotFound => {
-            return Ok(proto::GroupType::Unspecified);
+            return describe::check_name(call, group).map(|()| proto::GroupType::Unspecified);
         }
         Err(error) => return Err(error),
     };
@@ -111,7 +111,8 @@ async fn check_empty(call: &Call, group: &str) -> Result<proto::GroupType, Error
     let more = members.len() - named.len();
     let and_more = if more > 0 { format!(" and {more} more") } else { String::new() };
     let (group, count, named) = (describe::what(group), members.len(), named.join(", "));
-    let message = format!("{group} has {count} members ({named}{and_more}): stop them first");
+    let (noun, them) = if count == 1 { ("member", "it") } else { ("members", "them") };
+    let message = format!("{group} has {count} {noun} ({named}{and_more}): stop {them} first");
     Err(Error::new(ErrorCode::NonEmptyGroup, message).not_applied())
 }
 

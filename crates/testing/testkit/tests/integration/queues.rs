@@ -3,9 +3,12 @@
 mod calls;
 mod chaos;
 mod commands;
+mod counts;
 mod due;
 mod guide;
 mod kills;
+mod outcomes;
+mod safety;
 mod streams;
 
 use thalweg_testkit::{Operator, finish};
@@ -13,6 +16,9 @@ use thalweg_testkit::{Operator, finish};
 const FEW_PARTITIONS: [(&str, &str); 2] =
     [("broker.offsets_topic_partitions", "1"), ("broker.transactions_topic_partitions", "1")];
 const TAKES_LETTERS: &str = "--config errors.deadletterqueue.group.enable=true";
+const NO_BACKOFF: &str = "thalweg.share.retry.backoff.ms=0";
+/// With this, a queue's first worker creates no dead-letter topic.
+const NO_LETTERS: &str = "errors.deadletterqueue.topic.name=";
 
 /// Lines of `KEY:VALUE`.
 fn produce(

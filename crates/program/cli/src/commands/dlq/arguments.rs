@@ -11,7 +11,7 @@ use crate::arguments::values::Since;
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 A dead letter is pending until you redrive or discard it. This progress is
-stored as the offsets of the group GROUP.dead-letters in the dead-letter topic.")]
+stored under the group name GROUP.dead-letters, on which you need Read.")]
 pub(crate) enum Dlq {
     /// List the pending dead letters, with each record's position and the reason it failed.
     #[command(after_help = "Example:

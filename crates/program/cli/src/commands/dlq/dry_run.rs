@@ -1,10 +1,10 @@
 //! What the cluster would refuse a redrive. A dry run writes nothing, so it has to ask.
 
 use thalweg_proto::mirror::v1::{DescribeMirrorsRequest, State};
-use thalweg_queue_admin::{Sent, progress_group};
+use thalweg_queue_admin::Sent;
 use thalweg_record::HEADER_BYTES;
-use thalweg_types::TopicName;
 use thalweg_types::access::Operation::{Describe, DescribeConfigs, Read, Write};
+use thalweg_types::{TopicName, progress_group};
 
 use crate::client::{Failure, Server};
 use crate::commands::config;

@@ -134,6 +134,28 @@ fn a_cursor_of_the_source_goes_on_unless_its_records_may_not_have_been_copied() 
 }
 
 #[test]
+fn a_dead_letter_that_was_discarded_at_the_source_is_not_pending_after_a_promotion() {
+    let Some((source, here)) = Target::with_source("mirror: dead letters") else { return };
+    source.ok("queue create workers --topic orders");
+    produce(&source, "orders", 0..2);
+    for offset in 0..2 {
+        let headers = ["group=workers", "topic=orders", "partition=0", &format!("offset={offset}")]
+            .map(|header| format!("-H __dlq.errors.{header}"));
+        let line = format!("produce dlq.workers --partition 0 {}", headers.join(" "));
+        finish(&mut source.command_of(&line), b"letter\n").expect_success();
+    }
+    source.ok("dlq discard workers --only orders:0:1");
+
+    let _copier = here.copier();
+    wait_copied(&here, "orders", 2);
+    wait_copied(&here, "dlq.workers", 2);
+    here.ok("mirror promote mirror.toml orders dlq.workers --producers-stopped");
+    here.ok("config set group workers errors.deadletterqueue.topic.name=dlq.workers");
+    let pending = here.json("dlq list workers");
+    assert_eq!(Vec::from_iter(pending.iter().map(|it| it["offset"].clone())), [0]);
+}
+
+#[test]
 fn a_queue_goes_on_at_its_oldest_unfinished_record() {
     let test = "mirror: queue";
     let Some((source, here)) = Target::with_source(test) else { return };
