@@ -1,7 +1,7 @@
 //! Describes changes of users, ACLs, roles, quotas and the mode, requests about brokers, and unclean leader elections. No part of a credential is recorded (S8).
 
 use thalweg_controller_client::ChangeObserver;
-use thalweg_metadata_core::access::{Altered, Membership, SecurityChange};
+use thalweg_metadata_core::access::{Altered, Membership, PassKind, SecurityChange};
 use thalweg_proto::admin::v1::Recovery;
 use thalweg_proto::internal::controller::v1::UncleanElection;
 use thalweg_rpc::Error;
@@ -26,6 +26,12 @@ impl Recorder {
 
 impl ChangeObserver for Recorder {
     fn altered(&self, caller: &Caller, change: &SecurityChange, result: Result<&Altered, &Error>) {
+        // A form's own change is recorded. A logout that has failed is tried again.
+        if let SecurityChange::VoidPass(holder, _) = change
+            && (holder.kind == PassKind::Form || result.is_err())
+        {
+            return;
+        }
         let (action, detail) = describe(change);
         match result {
             Ok(Altered { is_changed: false, .. }) => {}
@@ -86,6 +92,7 @@ fn describe(change: &SecurityChange) -> (&'static str, String) {
         SecurityChange::RemoveMember(removed) => ("remove-member", membership(removed)),
         SecurityChange::SetMode(mode) => ("set-mode", mode.to_string()),
         SecurityChange::SetUnnamedOpen(is_open) => ("set-allow-everyone", is_open.to_string()),
+        SecurityChange::VoidPass(holder, _) => ("log-out", holder.principal.clone()),
         SecurityChange::AlterQuotas { entity, rates, .. } => {
             let rates = rates.iter().map(|(kind, rate)| match rate {
                 Some(rate) => format!("{kind}={rate}"),

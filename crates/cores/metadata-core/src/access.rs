@@ -15,6 +15,7 @@ mod change;
 mod fact;
 mod filter;
 mod host;
+mod pass;
 mod quota;
 mod rule;
 #[cfg(test)]
@@ -37,6 +38,7 @@ pub use change::{
 pub use fact::{SaltSecret, SecurityFact, SecurityKey};
 pub use filter::{PatternFilter, RuleFilter};
 pub use host::{Host, InvalidHost};
+pub use pass::{Pass, PassHolder, PassKind};
 pub use quota::{Quota, QuotaEntity, QuotaKind, Quotas, Rate};
 pub use rule::{Pattern, Permission, Rule};
 pub use verdict::Verdict;

@@ -47,6 +47,13 @@ pub(crate) const OWNERS_LEVEL: RequiredLevel = RequiredLevel {
     subject: "recording what a mirror has handed over",
 };
 
+/// Release 0.6.0 cannot read an [`Owned::Rule`](crate::Owned::Rule).
+pub const SOURCE_RULES_LEVEL: RequiredLevel = RequiredLevel {
+    feature: THALWEG_VERSION,
+    level: 6,
+    subject: "recording the ACLs of a mirror's source",
+};
+
 /// Users, ACLs, roles and quotas. Release 0.1.0 cannot read their facts, and would enforce nothing.
 ///
 /// Level 2 allows [`ALLOW_EVERYONE`], whose fact release 0.2.0 cannot read.
@@ -82,7 +89,7 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// | 3 | see [`HEALTH_LEVEL`] |
 /// | 4 | the configs `group.share.*`; see also [`CHECKPOINT_LEVEL`] and [`CLOCK_LEVEL`] |
 /// | 5 | see [`ADDED_PARTITIONS_LEVEL`], [`DEAD_DISK_LEVEL`] and [`REQUEST_ID_LEVEL`] |
-/// | 6 | a partition's [`FactorRange`](crate::FactorRange); see also [`LOG_START_LEVEL`], [`REMOTE_ERASURE_LEVEL`] and [`SHARE_TOPICS_LEVEL`] |
+/// | 6 | a partition's [`FactorRange`](crate::FactorRange); see also [`LOG_START_LEVEL`], [`PASS_LEVEL`], [`REMOTE_ERASURE_LEVEL`], [`SHARE_BACKUP_LEVEL`] and [`SHARE_TOPICS_LEVEL`] |
 pub const THALWEG_VERSION: &str = "thalweg.version";
 
 /// The level of [`THALWEG_VERSION`] for holes in users' topics and for erasing tombstones. Release 0.1.0 would serve the holes to consumers,
@@ -119,6 +126,9 @@ pub const REQUEST_ID_LEVEL: i16 = 5;
 /// The level of [`THALWEG_VERSION`] at which leaders commit their log starts (R22). Release 0.6.0 cannot read that fact.
 pub const LOG_START_LEVEL: i16 = 6;
 
+/// The level of [`THALWEG_VERSION`] at which a [`Pass`](crate::access::Pass) can become void. Release 0.6.0 cannot read that fact.
+pub const PASS_LEVEL: i16 = 6;
+
 /// The level of [`THALWEG_VERSION`] at which the fact of a remote log says how far it is clean, and how far its tombstones are erased.
 /// Release 0.6.0 would drop both.
 pub const REMOTE_ERASURE_LEVEL: i16 = 6;
@@ -126,6 +136,10 @@ pub const REMOTE_ERASURE_LEVEL: i16 = 6;
 /// The level of [`THALWEG_VERSION`] at which a share group stores the names of its topics. A coordinator of release 0.6.0 would skip that
 /// record, and never delete it.
 pub const SHARE_TOPICS_LEVEL: i16 = 6;
+
+/// The level of [`THALWEG_VERSION`] at which backups read share-partitions. A coordinator of release 0.6.0 would take that for a load, and
+/// fence the partition's leader.
+pub const SHARE_BACKUP_LEVEL: i16 = 6;
 
 /// The level of [`THALWEG_VERSION`] at which a replication factor follows the number of brokers (BAL10). A controller of release 0.6.0
 /// would drop the range with the partition's next change.
@@ -353,6 +367,11 @@ impl Record {
             Self::Security(SecurityFact::UnnamedOpenSet(_)) => {
                 Some(RequiredLevel { feature: SECURITY_VERSION, level: 2, subject: ALLOW_EVERYONE })
             }
+            Self::Security(SecurityFact::VoidPassesSet { .. }) => Some(RequiredLevel {
+                feature: THALWEG_VERSION,
+                level: PASS_LEVEL,
+                subject: "ending a session of the console at every gateway",
+            }),
             Self::Security(_) => Some(SECURITY_LEVEL),
             Self::LineageSet(_) => Some(RequiredLevel {
                 feature: THALWEG_VERSION,
@@ -410,6 +429,9 @@ impl Record {
                     level: FACTOR_RANGE_LEVEL,
                     subject: "a replication factor that grows",
                 })
+            }
+            Self::OwnerChanged(it) if matches!(it.owned, crate::Owned::Rule(_)) => {
+                Some(SOURCE_RULES_LEVEL)
             }
             Self::OwnerChanged(_) => Some(OWNERS_LEVEL),
             Self::MirrorChanged { mirror, .. } if mirror.needs_owners_level() => Some(OWNERS_LEVEL),

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_env::{Clock, Random};
+use thalweg_metadata_core::access::SecurityFact;
 use thalweg_metadata_core::{
     Decision, Error as Refusal, Image, Policy, Record, SessionTiming, Sessions,
 };
@@ -334,6 +335,7 @@ impl DecisionTask {
 fn log_notable(records: &[Record]) {
     for record in records {
         match record {
+            Record::Security(SecurityFact::VoidPassesSet { .. }) => {}
             Record::Security(fact) => tracing::info!("{fact}"),
             Record::BrokerDegraded { node_id, cause: Some(cause) } => tracing::warn!(
                 %node_id, cause = cause.name(),

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use thalweg_metadata_core::access::{
-    Membership, Mode, Pattern, Permission, QuotaEntity, QuotaKind, Rate, Rule, SaltSecret,
-    SecurityFact,
+    Membership, Mode, Pass, PassHolder, PassKind, Pattern, Permission, QuotaEntity, QuotaKind,
+    Rate, Rule, SaltSecret, SecurityFact,
 };
 use thalweg_proto::internal::metadata::v1::{self as proto, security_fact::Fact};
 use thalweg_types::access::{Operation, ResourceType};
-use thalweg_types::{ScramCredential, ScramMechanism};
+use thalweg_types::{ScramCredential, ScramMechanism, Timestamp};
 
 use super::DecodeError;
 use super::decode::invalid;
@@ -38,6 +38,12 @@ pub(super) fn fact_to_proto(fact: &SecurityFact) -> proto::SecurityFact {
             entity: entity_to_proto(&entity),
             rate: Some(rate_to_proto((kind, rate.map(Rate::get)))),
         }),
+        SecurityFact::VoidPassesSet { holder, passes } => {
+            Fact::VoidPassesSet(proto::VoidPassesSet {
+                holder: Some(holder_to_proto(holder)),
+                passes: passes.into_iter().map(pass_to_proto).collect(),
+            })
+        }
     };
     proto::SecurityFact { fact: Some(fact) }
 }
@@ -68,6 +74,12 @@ pub(super) fn fact_from_proto(fact: proto::SecurityFact) -> Result<SecurityFact,
             let rate =
                 rate.map(|it| Rate::new(it).ok_or_else(|| invalid("rate", it))).transpose()?;
             SecurityFact::QuotaSet { entity: entity_from_proto(&entity)?, kind, rate }
+        }
+        Fact::VoidPassesSet(proto::VoidPassesSet { holder, passes }) => {
+            SecurityFact::VoidPassesSet {
+                holder: holder_from_proto(present("holder", holder)?)?,
+                passes: passes.into_iter().map(pass_from_proto).collect(),
+            }
         }
     })
 }
@@ -162,6 +174,24 @@ pub(super) fn rate_from_proto(
     rate: proto::QuotaRate,
 ) -> Result<(QuotaKind, Option<f64>), DecodeError> {
     Ok((parsed("kind", &rate.kind)?, rate.rate))
+}
+
+pub(super) fn holder_to_proto(PassHolder { kind, principal }: PassHolder) -> proto::PassHolder {
+    proto::PassHolder { kind: kind as i32, principal }
+}
+
+pub(super) fn holder_from_proto(holder: proto::PassHolder) -> Result<PassHolder, DecodeError> {
+    let proto::PassHolder { kind: number, principal } = holder;
+    let kind = [PassKind::Session, PassKind::Form].into_iter().find(|kind| *kind as i32 == number);
+    Ok(PassHolder { kind: kind.ok_or_else(|| invalid("kind", number))?, principal })
+}
+
+pub(super) fn pass_to_proto(pass: Pass) -> proto::Pass {
+    proto::Pass { end_ms: pass.end.0, number: pass.number }
+}
+
+pub(super) fn pass_from_proto(pass: proto::Pass) -> Pass {
+    Pass { end: Timestamp(pass.end_ms), number: pass.number }
 }
 
 /// A field that holds one of Kafka's numbers.

@@ -5,7 +5,7 @@ use thalweg_metadata_core::access::{
 };
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_proto::internal::controller::v1::security_change::{
-    AlterQuotas, Change, SetCredentials,
+    AlterQuotas, Change, SetCredentials, VoidPass,
 };
 use thalweg_proto::internal::metadata::v1::CredentialName;
 use thalweg_types::access::{Operation, ResourceType};
@@ -14,7 +14,8 @@ use thalweg_types::{Identity, ScramMechanism};
 use super::DecodeError;
 use super::security::{
     coded, credential_from_proto, credential_to_proto, entity_from_proto, entity_to_proto,
-    membership_from_proto, membership_to_proto, mode_from_proto, mode_to_proto, parsed, present,
+    holder_from_proto, holder_to_proto, membership_from_proto, membership_to_proto,
+    mode_from_proto, mode_to_proto, parsed, pass_from_proto, pass_to_proto, present,
     rate_from_proto, rate_to_proto, rule_from_proto, rule_to_proto,
 };
 
@@ -55,6 +56,10 @@ fn change_to_proto(change: SecurityChange) -> proto::SecurityChange {
         SecurityChange::RemoveMember(it) => Change::RemoveMember(membership_to_proto(it)),
         SecurityChange::SetMode(mode) => Change::SetMode(mode_to_proto(mode)),
         SecurityChange::SetUnnamedOpen(is_open) => Change::SetUnnamedOpen(is_open),
+        SecurityChange::VoidPass(holder, pass) => Change::VoidPass(VoidPass {
+            holder: Some(holder_to_proto(holder)),
+            pass: Some(pass_to_proto(pass)),
+        }),
         SecurityChange::AlterQuotas { entity, rates, validate_only } => {
             let rates = rates.into_iter().map(rate_to_proto).collect();
             Change::AlterQuotas(AlterQuotas {
@@ -87,6 +92,10 @@ fn change_from_proto(change: proto::SecurityChange) -> Result<SecurityChange, De
         Change::RemoveMember(it) => SecurityChange::RemoveMember(membership_from_proto(it)),
         Change::SetMode(mode) => SecurityChange::SetMode(mode_from_proto(mode)?),
         Change::SetUnnamedOpen(is_open) => SecurityChange::SetUnnamedOpen(is_open),
+        Change::VoidPass(VoidPass { holder, pass }) => SecurityChange::VoidPass(
+            holder_from_proto(present("holder", holder)?)?,
+            pass_from_proto(present("pass", pass)?),
+        ),
         Change::AlterQuotas(AlterQuotas { entity, rates, validate_only }) => {
             let rates = rates.into_iter().map(rate_from_proto).collect::<Result<_, _>>()?;
             SecurityChange::AlterQuotas {

@@ -2,7 +2,9 @@
 
 use thalweg_types::{Caller, ErrorCode, Identity, Proof, ScramCredential, ScramMechanism};
 
-use super::{Membership, Mode, QuotaEntity, QuotaKind, Rule, RuleFilter, SaltSecret};
+use super::{
+    Membership, Mode, Pass, PassHolder, QuotaEntity, QuotaKind, Rule, RuleFilter, SaltSecret,
+};
 
 /// The limit on each of a cluster's ACLs, memberships, credentials and quotas. Every node keeps all of them in memory.
 pub const ENTRIES_MAX: usize = 100_000;
@@ -39,6 +41,8 @@ pub enum SecurityChange {
         rates: Vec<(QuotaKind, Option<f64>)>,
         validate_only: bool,
     },
+    /// It changes something only the first time, so one of several requests wins.
+    VoidPass(PassHolder, Pass),
 }
 
 /// The result of a change that was accepted.

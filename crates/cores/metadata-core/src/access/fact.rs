@@ -10,6 +10,7 @@
 //!  4 mechanism[1] user                                                       a credential
 //!  5 kind[1] (type name)+                                                    a quota; a default's name is empty
 //!  6                                                                         that resources without an ACL are open
+//!  7 kind[1] principal                                                       a user's void passes
 //! ```
 
 use std::fmt;
@@ -17,7 +18,9 @@ use std::sync::Arc;
 
 use thalweg_types::{ScramCredential, ScramMechanism};
 
-use super::{ALLOW_EVERYONE, Membership, Mode, QuotaEntity, QuotaKind, Rate, Rule};
+use super::{
+    ALLOW_EVERYONE, Membership, Mode, Pass, PassHolder, QuotaEntity, QuotaKind, Rate, Rule,
+};
 
 /// A fact that needs level 1 of `security.version`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,6 +49,11 @@ pub enum SecurityFact {
         kind: QuotaKind,
         rate: Option<Rate>,
     },
+    /// In order. An empty list removes the entry. Needs only [`PASS_LEVEL`](crate::PASS_LEVEL).
+    VoidPassesSet {
+        holder: PassHolder,
+        passes: Vec<Pass>,
+    },
 }
 
 /// The entity that a [`SecurityFact`] is about.
@@ -58,6 +66,7 @@ pub enum SecurityKey {
     Credential(String, ScramMechanism),
     Quota(QuotaEntity, QuotaKind),
     UnnamedOpen,
+    VoidPasses(PassHolder),
 }
 
 /// Lets all nodes invent the same salt for an unknown user, so authentication does not reveal who exists. `Debug` hides it (S8).
@@ -65,7 +74,7 @@ pub enum SecurityKey {
 pub struct SaltSecret(pub [u8; 32]);
 
 impl SecurityFact {
-    /// The fact that removes what this one sets. `None` for a removal, and for the secret, which stays.
+    /// The fact that removes what this one sets. `None` for a removal, and for the secret and void passes, which stay.
     pub(crate) fn undone(self) -> Option<Self> {
         match self {
             Self::ModeSet(_) => Some(Self::ModeSet(Mode::Off)),
@@ -79,6 +88,7 @@ impl SecurityFact {
                 Some(Self::QuotaSet { entity, kind, rate: None })
             }
             Self::SaltSecretSet(_)
+            | Self::VoidPassesSet { .. }
             | Self::RuleRemoved(_)
             | Self::MemberRemoved(_)
             | Self::CredentialRemoved { .. } => None,
@@ -101,6 +111,7 @@ impl SecurityFact {
                 SecurityKey::Credential(user.clone(), *mechanism)
             }
             Self::QuotaSet { entity, kind, .. } => SecurityKey::Quota(entity.clone(), *kind),
+            Self::VoidPassesSet { holder, .. } => SecurityKey::VoidPasses(holder.clone()),
         }
     }
 }
@@ -133,6 +144,10 @@ impl SecurityKey {
                 }
             }
             Self::UnnamedOpen => bytes.push(6),
+            Self::VoidPasses(PassHolder { kind, principal }) => {
+                bytes.extend([7, *kind as u8]);
+                push_texts(bytes, &[principal]);
+            }
         }
     }
 }
@@ -165,6 +180,7 @@ impl fmt::Display for SecurityFact {
                 format!("{kind} of {entity} set to {}", rate.get())
             }
             Self::QuotaSet { entity, kind, rate: None } => format!("{kind} of {entity} removed"),
+            Self::VoidPassesSet { holder, passes } => format!("void {holder}: {}", passes.len()),
         };
         formatter.write_str(&text)
     }

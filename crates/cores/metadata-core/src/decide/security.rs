@@ -8,7 +8,7 @@ mod validate;
 
 use std::sync::Arc;
 
-use thalweg_types::{Identity, ScramCredential, ScramMechanism};
+use thalweg_types::{AgreedTime, Identity, ScramCredential, ScramMechanism};
 
 use super::{Decision, ItemResult, Policy};
 use crate::access::{
@@ -31,6 +31,12 @@ const ROLES_PER_MEMBER_MAX: usize = 100;
 /// Thalweg derives a credential for each mechanism from one password, with salts of this length. Kafka's tools and librdkafka set one
 /// mechanism at a time, with other lengths.
 const OWN_SALT_BYTES: usize = 32;
+
+/// A void pass stays listed this long after its end, for a gateway whose clock is behind.
+const VOID_PASS_GRACE_MS: i64 = 3_600_000;
+
+/// So many fit one log entry beside a request's own facts.
+const PASS_REMOVALS_MAX: usize = 100;
 
 type Facts = Result<Vec<SecurityFact>, SecurityRefusal>;
 
@@ -56,6 +62,17 @@ impl Image {
         let mut draft = Draft { image, records: Vec::new(), rules_searched: 0, requester, policy };
         let response = changes.iter().map(|change| draft.decide(change)).collect();
         Decision { records: draft.records, response }
+    }
+
+    /// Removes the lists whose passes have all ended. It takes a few at a time, which is enough if it precedes each new entry.
+    pub fn ended_passes_removed(&self, time: AgreedTime) -> Vec<Record> {
+        let ended = self.void_passes().iter().filter(|(_, passes)| {
+            passes.last().is_none_or(|last| time.ms_since(last.end) > VOID_PASS_GRACE_MS)
+        });
+        let removals = ended.take(PASS_REMOVALS_MAX).map(|(holder, _)| {
+            SecurityFact::VoidPassesSet { holder: holder.clone(), passes: Vec::new() }
+        });
+        removals.map(Record::Security).collect()
     }
 
     /// The facts that initialise security, to be committed after `records`: the cluster's secret and the policy's first user as an admin,
@@ -135,6 +152,11 @@ impl Image {
                 let facts = self.quotas_set(entity, rates)?;
                 Ok(if *validate_only { Vec::new() } else { facts })
             }
+            SecurityChange::VoidPass(holder, pass) => {
+                let listed = self.void_passes().get(holder).map(Vec::as_slice).unwrap_or_default();
+                let (holder, passes) = (holder.clone(), pass.added_to(listed));
+                unless(pass.is_void_by(listed), SecurityFact::VoidPassesSet { holder, passes })
+            }
         }
     }
 
@@ -207,7 +229,8 @@ impl Image {
             SecurityFact::SaltSecretSet(_)
             | SecurityFact::RuleAdded(_)
             | SecurityFact::RuleRemoved(_)
-            | SecurityFact::QuotaSet { .. } => None,
+            | SecurityFact::QuotaSet { .. }
+            | SecurityFact::VoidPassesSet { .. } => None,
         }
     }
 
@@ -236,6 +259,11 @@ impl Image {
                 if self.quotas().get(entity, *kind).is_none() =>
             {
                 (self.quotas().len(), "quotas")
+            }
+            SecurityFact::VoidPassesSet { holder, .. }
+                if self.void_passes().get(holder).is_none() =>
+            {
+                (self.void_passes().len(), "recent users of the console")
             }
             _ => return Ok(()),
         };

@@ -1,4 +1,4 @@
-//! Users, ACLs, roles and quotas.
+//! Users, ACLs, roles, quotas and void passes.
 
 use std::sync::Arc;
 
@@ -7,7 +7,8 @@ use thalweg_types::{ScramCredential, ScramMechanism, TopicName};
 use super::Image;
 use crate::SCHEMAS_TOPIC;
 use crate::access::{
-    AUDIT_TOPIC, Access, Mode, Quotas, RuleFilter, SaltSecret, SecurityFact, SecurityKey,
+    AUDIT_TOPIC, Access, Mode, Pass, PassHolder, Quotas, RuleFilter, SaltSecret, SecurityFact,
+    SecurityKey,
 };
 use crate::features::{REGISTRY_VERSION, SECURITY_VERSION};
 use crate::shared_map::SharedMap;
@@ -19,6 +20,8 @@ pub(super) struct Security {
     credentials: Arc<SharedMap<(String, ScramMechanism), Arc<ScramCredential>>>,
     salt_secret: Option<SaltSecret>,
     quotas: Arc<Quotas>,
+    /// No list is empty.
+    void_passes: Arc<SharedMap<PassHolder, Vec<Pass>>>,
 }
 
 impl Image {
@@ -83,6 +86,14 @@ impl Image {
         name.is_internal() || self.is_reserved_topic(name.as_str())
     }
 
+    pub fn is_void(&self, holder: &PassHolder, pass: Pass) -> bool {
+        self.void_passes().get(holder).is_some_and(|listed| pass.is_void_by(listed))
+    }
+
+    pub(crate) fn void_passes(&self) -> &SharedMap<PassHolder, Vec<Pass>> {
+        &self.security.void_passes
+    }
+
     pub(crate) fn credential_count(&self) -> usize {
         self.security.credentials.len()
     }
@@ -108,6 +119,12 @@ impl Security {
             }
             SecurityFact::QuotaSet { entity, kind, rate } => {
                 Arc::make_mut(&mut self.quotas).set(entity, *kind, *rate);
+            }
+            SecurityFact::VoidPassesSet { holder, passes } if passes.is_empty() => {
+                Arc::make_mut(&mut self.void_passes).remove(holder);
+            }
+            SecurityFact::VoidPassesSet { holder, passes } => {
+                Arc::make_mut(&mut self.void_passes).insert(holder.clone(), passes.clone());
             }
         }
     }
@@ -137,6 +154,10 @@ impl Security {
                 let rate = Some(self.quotas.get(&entity, kind)?);
                 Some(SecurityFact::QuotaSet { entity, kind, rate })
             }
+            SecurityKey::VoidPasses(holder) => {
+                let passes = self.void_passes.get(&holder)?.clone();
+                Some(SecurityFact::VoidPassesSet { holder, passes })
+            }
         }
     }
 
@@ -150,6 +171,7 @@ impl Security {
             .chain(credentials.map(|(user, mechanism)| SecurityKey::Credential(user, mechanism)))
             .chain(self.quotas.iter().map(|(it, kind, _)| SecurityKey::Quota(it.clone(), kind)))
             .chain([SecurityKey::UnnamedOpen])
+            .chain(self.void_passes.keys().cloned().map(SecurityKey::VoidPasses))
     }
 
     fn credential(&self, user: &str, mechanism: ScramMechanism) -> Option<&Arc<ScramCredential>> {

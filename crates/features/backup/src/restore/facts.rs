@@ -36,7 +36,7 @@ pub(super) fn calls(backup: &Image, here: &Image) -> Vec<Vec<Record>> {
             }
             Record::RemoteLogChanged { id, .. } => Unit::Topic(id.topic_id),
             Record::Security(SecurityFact::CredentialSet { user, .. }) => Unit::User(user.clone()),
-            Record::Security(SecurityFact::ModeSet(_))
+            Record::Security(SecurityFact::ModeSet(_) | SecurityFact::VoidPassesSet { .. })
             | Record::ConfigSet { resource: ConfigResource::Broker(_), .. } => continue,
             Record::Security(_)
             | Record::ConfigSet { .. }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use thalweg_metadata_core::access::{Altered, Requester, SecurityChange};
-use thalweg_metadata_core::{Image, ItemResult};
+use thalweg_metadata_core::{Decision, Image, ItemResult};
 use thalweg_metadata_feed::codec::{rule_to_proto, security_request_from_proto};
 use thalweg_proto::internal::controller::v1 as proto;
 use tonic::Status;
@@ -18,8 +18,13 @@ pub(super) async fn alter(
 ) -> Result<proto::AlterSecurityResponse, Status> {
     let (requester, changes) = read(request)?;
     let policy = Arc::clone(&server.policy);
-    let decide =
-        move |image: &Image| Ok(image.decide_alter_security(&requester, &changes, &policy));
+    let voids_pass = changes.iter().any(|change| matches!(change, SecurityChange::VoidPass(..)));
+    let time = server.time.agree(&server.quorum).filter(|_| voids_pass).map(|time| time.agreed());
+    let decide = move |image: &Image| {
+        let removals = time.map(|time| image.ended_passes_removed(time)).unwrap_or_default();
+        let decided = image.with(&removals).decide_alter_security(&requester, &changes, &policy);
+        Ok(Decision { records: [removals, decided.records].concat(), response: decided.response })
+    };
     let (index, results) =
         server.calls.decide(decide).await.map_err(|error| server.status(error))?;
     let results = results.into_iter().map(result).collect();

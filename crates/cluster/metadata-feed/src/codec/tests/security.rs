@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use thalweg_metadata_core::access::{
-    Membership, Mode, Pattern, Permission, QuotaEntity, QuotaKind, Rate, Requester, Rule,
-    RuleFilter, SaltSecret, SecurityChange, SecurityFact,
+    Membership, Mode, Pass, PassHolder, PassKind, Pattern, Permission, QuotaEntity, QuotaKind,
+    Rate, Requester, Rule, RuleFilter, SaltSecret, SecurityChange, SecurityFact,
 };
 use thalweg_types::access::Operation;
 use thalweg_types::{Identity, ScramCredential, ScramMechanism};
@@ -35,6 +35,12 @@ fn entity() -> QuotaEntity {
     QuotaEntity::UserAndClientId(Some("a".to_owned()), None)
 }
 
+fn holder() -> PassHolder {
+    PassHolder { kind: PassKind::Form, principal: "User:a".to_owned() }
+}
+
+const PASS: Pass = Pass { end: thalweg_types::Timestamp(5), number: 7 };
+
 pub(super) fn one_of_each() -> impl Iterator<Item = Record> {
     let (user, mechanism) = ("a".to_owned(), ScramMechanism::Sha512);
     let address = QuotaEntity::Address(Some([10, 0, 0, 1].into()));
@@ -58,6 +64,7 @@ pub(super) fn one_of_each() -> impl Iterator<Item = Record> {
             rate: Rate::new(0.5),
         },
         SecurityFact::QuotaSet { entity: address, kind: QuotaKind::Connections, rate: None },
+        SecurityFact::VoidPassesSet { holder: holder(), passes: vec![PASS] },
     ];
     facts.into_iter().map(Record::Security)
 }
@@ -67,7 +74,7 @@ pub(super) fn one_of_each() -> impl Iterator<Item = Record> {
 fn keys_keep_their_stored_form() {
     let rule = b"\x0b\x02\x03\x04\x04\x02\0\0\0\x01g\0\0\0\x06User:a\0\0\0\x03::1";
     let (member, credential) = (b"\x0b\x03\0\0\0\x06User:a\0\0\0\x01r", b"\x0b\x04\x02\0\0\0\x01a");
-    let expected: [&[u8]; 11] = [
+    let expected: [&[u8]; 12] = [
         b"\x0b\0",
         b"\x0b\x06",
         b"\x0b\x01",
@@ -79,6 +86,7 @@ fn keys_keep_their_stored_form() {
         credential,
         b"\x0b\x05\x03\0\0\0\x04user\0\0\0\x01a\0\0\0\x09client-id\0\0\0\0",
         b"\x0b\x05\x05\0\0\0\x02ip\0\0\0\x0810.0.0.1",
+        b"\x0b\x07\x02\0\0\0\x06User:a",
     ];
     assert_eq!(one_of_each().map(|record| record.key().to_bytes()).collect::<Vec<_>>(), expected);
 }
@@ -112,6 +120,7 @@ fn every_change_survives_the_way_through_a_message() {
         SecurityChange::RemoveMember(membership()),
         SecurityChange::SetMode(Mode::Off),
         SecurityChange::SetUnnamedOpen(false),
+        SecurityChange::VoidPass(holder(), PASS),
         SecurityChange::AlterQuotas { entity: entity(), rates, validate_only: true },
     ];
     let identity = Identity { groups: vec!["Group:g".into()], ..Identity::user("a") };

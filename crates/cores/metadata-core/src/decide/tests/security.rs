@@ -14,11 +14,11 @@ use super::*;
 use crate::SECURITY_VERSION;
 use crate::access::SecurityChange::{
     AddMember, AddRule, AlterQuotas, DeleteCredential, DeleteUser, RemoveMember, RemoveRules,
-    SetCredentials, SetMode, SetUnnamedOpen,
+    SetCredentials, SetMode, SetUnnamedOpen, VoidPass,
 };
 use crate::access::{
-    FirstUser, Membership, Mode, NAME_BYTES_MAX, Pattern, QuotaEntity, QuotaKind, Requester, Rule,
-    RuleFilter, SaltSecret, SecurityChange,
+    FirstUser, Membership, Mode, NAME_BYTES_MAX, Pass, PassHolder, PassKind, Pattern, QuotaEntity,
+    QuotaKind, Requester, Rule, RuleFilter, SaltSecret, SecurityChange,
 };
 
 fn credential(mechanism: ScramMechanism, byte: u8) -> (ScramMechanism, ScramCredential) {
@@ -169,6 +169,51 @@ fn resources_without_a_rule_open_only_at_level_2_and_leave_no_fact_once_closed()
     assert_eq!(cluster.change(&root, SetUnnamedOpen(true)), Ok(false));
     assert_eq!(cluster.change(&root, SetUnnamedOpen(false)), Ok(true));
     assert_eq!(cluster.image.to_records(), closed);
+}
+
+fn sessions_of(name: &str) -> PassHolder {
+    PassHolder { kind: PassKind::Session, principal: format!("User:{name}") }
+}
+
+fn ending_at(ms: i64) -> Pass {
+    Pass { end: thalweg_types::Timestamp(ms), number: 0 }
+}
+
+#[test]
+fn a_pass_becomes_void_once_and_stays_so_however_many_follow() {
+    let (mut cluster, alice) = (Cluster::secured(), user("alice"));
+    let void = |ms| VoidPass(sessions_of("alice"), ending_at(ms));
+    assert_eq!(cluster.change(&alice, void(10)), Ok(true));
+    assert_eq!(cluster.change(&alice, void(10)), Ok(false));
+    assert!(!cluster.image.is_void(&sessions_of("alice"), ending_at(9)));
+
+    for ms in 20..150 {
+        assert_eq!(cluster.change(&alice, void(ms)), Ok(true));
+    }
+    assert_eq!(cluster.change(&alice, void(10)), Ok(false));
+    assert_eq!(cluster.image.void_passes().get(&sessions_of("alice")).map(Vec::len), Some(100));
+    let forms = PassHolder { kind: PassKind::Form, ..sessions_of("alice") };
+    for (holder, ms) in [(sessions_of("alice"), 150), (sessions_of("bob"), 10), (forms, 10)] {
+        assert!(!cluster.image.is_void(&holder, ending_at(ms)), "{holder}");
+    }
+}
+
+#[test]
+fn void_passes_need_their_level_and_leave_no_fact_long_after_their_end() {
+    let level = |level| [Record::FeatureSet { name: crate::THALWEG_VERSION.to_owned(), level }];
+    let (mut cluster, alice) = (Cluster::secured(), user("alice"));
+    let void = VoidPass(sessions_of("alice"), ending_at(1000));
+    cluster.commit(&level(5));
+    assert_eq!(cluster.change(&alice, void.clone()), Err(UnsupportedVersion));
+
+    cluster.commit(&level(6));
+    let before = cluster.image.to_records();
+    assert_eq!(cluster.change(&alice, void), Ok(true));
+    let at = |ms| thalweg_types::AgreedTime::assumed(thalweg_types::Timestamp(ms));
+    assert!(cluster.image.ended_passes_removed(at(2000)).is_empty());
+    let removals = cluster.image.ended_passes_removed(at(4_000_000));
+    cluster.commit(&removals);
+    assert_eq!(cluster.image.to_records(), before);
 }
 
 #[test]
