@@ -4,20 +4,23 @@ use http::{HeaderMap, HeaderValue, StatusCode, header};
 use thalweg_login::{Failure, HttpSession, Mechanism};
 use thalweg_oidc::Claims;
 use thalweg_telemetry::ops::Client;
-use thalweg_types::{Caller, Identity, Proof};
+use thalweg_types::{Caller, Identity, Proof, Timestamp};
 
 use crate::problem::Problem;
 use crate::session::SessionKey;
-use crate::{Parts, Shared, cookies};
+use crate::{Parts, Shared, cookies, passes};
 
 /// What a request has brought to prove its user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Credential {
     /// A proxy adds it to every request, so the console cannot log that user out.
     Header,
-    Session,
+    /// With its end.
+    Session(Timestamp),
     /// A session that no longer holds, and why.
     EndedSession(Failure),
+    /// A session that its user has ended. It is never renewed.
+    LoggedOut,
     None,
 }
 
@@ -35,7 +38,10 @@ pub(crate) async fn identify(
     let credential = match cookies::session(headers, shared.options).as_str() {
         "" => Credential::None,
         session => match of_session(&shared.parts, client, session).await {
-            Ok(identity) => return Ok((identity, Credential::Session)),
+            Ok((identity, end)) if passes::is_session_void(shared, &identity.principal, end) => {
+                Credential::LoggedOut
+            }
+            Ok((identity, end)) => return Ok((identity, Credential::Session(end))),
             Err(failure) => Credential::EndedSession(failure),
         },
     };
@@ -88,10 +94,14 @@ async fn of_header(parts: &Parts, client: &Client, token: &str) -> Result<Identi
     }
 }
 
-async fn of_session(parts: &Parts, client: &Client, session: &str) -> Result<Identity, Failure> {
+async fn of_session(
+    parts: &Parts,
+    client: &Client,
+    session: &str,
+) -> Result<(Identity, Timestamp), Failure> {
     let opened = SessionKey::of(&parts.feed).open(session, parts.clock.now());
     let (ticket, end) =
         opened.ok_or(Failure::Malformed("the session is over, or another cluster's"))?;
     let identity = parts.authenticator.redeem(&client.connected, &ticket).await?;
-    Ok(Identity { end: Some(identity.end.map_or(end, |own| own.min(end))), ..identity })
+    Ok((Identity { end: Some(identity.end.map_or(end, |own| own.min(end))), ..identity }, end))
 }

@@ -9,7 +9,8 @@
 //! A page has no permissions of its own: it calls the public services as the user who has logged in. Only the survey sees everything, so a
 //! page checks the user's permissions before it shows any of that. The console keeps no sessions, so any gateway can serve any request.
 //!
-//! `admission`, `identity` and `session` decide who may use it, and `sign_on` gets a token from an identity provider.
+//! `admission`, `identity` and `session` decide who may use it, and `sign_on` gets a token from an identity provider. `passes` ends a
+//! session at every gateway, and lets each form be sent once.
 
 mod admission;
 mod command;
@@ -23,6 +24,7 @@ mod listing;
 mod live;
 mod notice;
 mod pages;
+mod passes;
 mod problem;
 mod reading;
 mod route;
@@ -37,6 +39,7 @@ use std::sync::Arc;
 use axum::Router;
 use thalweg_access::Authorizer;
 use thalweg_auth::token::Expectations;
+use thalweg_controller_client::ControllerClient;
 use thalweg_env::Clock;
 use thalweg_login::Authenticator;
 use thalweg_metadata_feed::Feed;
@@ -62,6 +65,12 @@ const STREAMS_MAX: usize = 128;
 /// Logins that call the provider at a time. Strangers can begin them, so this bounds what they can ask of it.
 const SIGN_ONS_MAX: usize = 16;
 
+/// Forms that are carried out at a time. Others wait.
+const CHANGES_MAX: usize = 32;
+
+/// Logouts that keep waiting for a controller. Others are tried once.
+const LOGOUTS_MAX: usize = 1024;
+
 /// What the console needs from its process.
 pub struct Parts {
     /// The gateway's public services, which check their caller's permissions.
@@ -69,6 +78,8 @@ pub struct Parts {
     pub authenticator: Authenticator,
     pub authorizer: Authorizer,
     pub feed: Feed,
+    /// Only for making passes void. Every other change goes through `services`.
+    pub controller: ControllerClient,
     pub clock: Arc<dyn Clock>,
     /// The names under which a trusted network reaches this process.
     pub host_names: Vec<String>,
@@ -103,6 +114,8 @@ struct Shared {
     reads: Semaphore,
     sign_ons: Semaphore,
     streams: Arc<Semaphore>,
+    changes: Arc<Semaphore>,
+    logouts: Arc<Semaphore>,
     /// Closed when the console stops.
     running: watch::Receiver<()>,
 }
@@ -120,6 +133,8 @@ impl Console {
             reads: Semaphore::new(READS_MAX),
             sign_ons: Semaphore::new(SIGN_ONS_MAX),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+            changes: Arc::new(Semaphore::new(CHANGES_MAX)),
+            logouts: Arc::new(Semaphore::new(LOGOUTS_MAX)),
             running,
         });
         let surveyor = Arc::clone(&shared);

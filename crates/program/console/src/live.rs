@@ -5,7 +5,7 @@
 //! | `page` | the page's content again; the script replaces the elements marked `data-live` |
 //! | `records` | new rows for the tail, newest first |
 //! | `problem` | why the tail has stopped |
-//! | `expired` | nothing; the script reloads the page, because a stream cannot follow a redirect to the provider |
+//! | `expired` | nothing; the script reloads the page, because a stream cannot follow a redirect to the login |
 //!
 //! The next event is made only when the browser has taken the previous one, so a slow browser costs
 //! no memory. Each one is made with the user's current permissions.
@@ -20,13 +20,13 @@ use maud::Markup;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::sleep;
 
-use crate::Shared;
 use crate::html::widgets;
 use crate::identity::Credential;
 use crate::pages::{self, Tail};
 use crate::problem::Problem;
 use crate::route::Route;
 use crate::visit::Visit;
+use crate::{Shared, passes};
 
 pub(crate) const MEDIA_TYPE: &str = "text/event-stream";
 
@@ -44,15 +44,17 @@ pub(crate) fn stream(visit: Visit) -> Result<Response, Problem> {
     let shared = Arc::clone(&visit.shared);
     // Behind a login proxy it is enough that the browser connects again.
     let last = stream::iter([visit.clone()]).filter_map(async |visit| {
-        (visit.credential == Credential::Session && visit.awaits_renewal())
-            .then(|| EXPIRED.to_owned())
+        let is_renewed =
+            matches!(visit.credential, Credential::Session(_)) && visit.awaits_renewal();
+        (is_renewed || passes::is_logged_out(&visit)).then(|| EXPIRED.to_owned())
     });
+    let logged_out = passes::logged_out(visit.clone());
     let permit = place(&shared)?;
     let events = match visit.address.route() {
         Route::Tail => tail(visit).boxed(),
         _ => page(visit).boxed(),
     };
-    let events = events.chain(last).take_until(async move {
+    let events = events.take_until(logged_out).chain(last).take_until(async move {
         shared.stopped().await;
         drop(permit);
     });

@@ -16,6 +16,7 @@ mod home;
 pub(crate) mod late_form;
 pub(crate) mod login;
 mod mirrors;
+mod preview;
 mod queue;
 mod queues;
 mod records;
@@ -31,6 +32,7 @@ use thalweg_types::access::Operation;
 
 use crate::html::Page;
 use crate::notice::Notice;
+use crate::passes;
 use crate::problem::Problem;
 use crate::route::{Address, Route};
 use crate::visit::Visit;
@@ -44,7 +46,7 @@ pub(crate) enum Changed {
     /// Another page, so that a reload does not repeat the change.
     Done(Notice, Address),
     /// Another page with a new session, or with none if it is empty.
-    Session(String, Address),
+    Session(String, Option<Notice>, Address),
 }
 
 impl Changed {
@@ -104,14 +106,23 @@ pub(crate) async fn show(visit: &Visit) -> Page {
 }
 
 pub(crate) async fn change(visit: &Visit) -> Changed {
-    let changed = match visit.address.route() {
+    let route = visit.address.route();
+    // A schema is too large for an address, so its preview is posted too.
+    let is_preview = route == Route::AddSchema && !preview::is_confirmed(visit);
+    if !route.is_login()
+        && !is_preview
+        && let Err(problem) = passes::use_form(visit).await
+    {
+        return Changed::Shown(late_form::refused(visit, &problem));
+    }
+    let changed = match route {
         Route::Config | Route::QueueConfig => configs::change(visit).await,
         Route::AddSchema => add_schema::change(visit).await,
         Route::Write => records::write::change(visit).await,
         Route::Reset => reset::change(visit).await,
-        Route::Change(action) => Box::pin(change::confirm(visit, action)).await,
+        Route::Change(action) => Ok(Box::pin(change::confirm(visit, action)).await),
         Route::Login => Ok(login::change(visit).await),
-        Route::Logout => Ok(Changed::Session(String::new(), Route::Login.address())),
+        Route::Logout => Ok(login::log_out(visit).await),
         _ => Err(Problem::not_found("this page has no form")),
     };
     changed.unwrap_or_else(|problem| Changed::Shown(Page::of_problem(&problem)))

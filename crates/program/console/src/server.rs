@@ -33,6 +33,7 @@ const FORM_TIME_MAX: Duration = Duration::from_secs(10);
 /// Its parts share one scope, and are served as one file to save requests.
 const SCRIPT: &str = concat!(
     include_str!("../assets/script/page.js"),
+    include_str!("../assets/script/forms.js"),
     include_str!("../assets/script/times.js"),
     include_str!("../assets/script/charts.js"),
     include_str!("../assets/script/live.js"),
@@ -117,7 +118,14 @@ async fn respond(
     let is_login = visit.address.route().is_login();
     let must_log_in = !is_known && (needs_identity || visit.unused_logins.is_some());
     if must_log_in && (!is_login || visit.is_update) {
-        return ask_to_log_in(&head, body, visit).await;
+        // An open page can reload itself before the logout's own answer has deleted these cookies.
+        let deleted = (visit.credential == Credential::LoggedOut).then(|| {
+            cookies::set_session("", options)
+                .into_iter()
+                .chain([cookies::set_unused_logins(None, options)])
+        });
+        let response = ask_to_log_in(&head, body, visit).await?;
+        return Ok(with_cookies(deleted.into_iter().flatten(), response));
     }
     if head.method == Method::POST {
         read_form(&head, body, &mut visit, if is_login { LOGIN_BYTES_MAX } else { FORM_BYTES_MAX })
@@ -149,16 +157,17 @@ async fn dispatch(head: &Parts, visit: Visit) -> Result<Response, Problem> {
             return download::bytes(&visit).await;
         }
         Method::GET | Method::HEAD => pages::show(&visit).await,
-        Method::POST => match pages::change(&visit).await {
+        Method::POST => match carry_out(&visit).await {
             Changed::Shown(page) => page,
             Changed::Done(notice, address) => {
                 let set = [(header::SET_COOKIE, cookies::set_notice(Some(&notice), options))];
                 return Ok((set, redirect(&address)).into_response());
             }
-            Changed::Session(session, address) => {
+            Changed::Session(session, notice, address) => {
                 let unrenewed =
                     visit.unused_logins.map(|_| cookies::set_unused_logins(None, options));
                 let set = cookies::set_session(&session, options).into_iter().chain(unrenewed);
+                let set = set.chain(notice.map(|it| cookies::set_notice(Some(&it), options)));
                 return Ok(with_cookies(set, redirect(&address)));
             }
         },
@@ -168,6 +177,25 @@ async fn dispatch(head: &Parts, visit: Visit) -> Result<Response, Problem> {
     let shown = notice.as_ref().map(|_| [(header::SET_COOKIE, cookies::set_notice(None, options))]);
     let markup = layout::document(Some(&visit), notice.as_ref(), &page);
     Ok((shown, document(page.status, markup)).into_response())
+}
+
+/// A change runs to its end even if the browser leaves, as it does at a second click. Its form could not be sent again.
+async fn carry_out(visit: &Visit) -> Changed {
+    if visit.address.route().is_login() {
+        return Box::pin(pages::change(visit)).await;
+    }
+    let permit = Arc::clone(&visit.shared.changes).acquire_owned().await;
+    let visit = visit.clone();
+    let changing = tokio::spawn(async move {
+        let _permit = permit;
+        Box::pin(pages::change(&visit)).await
+    });
+    changing.await.unwrap_or_else(|_| {
+        let advice = "It may have been applied. The log of this gateway shows the cause.";
+        let problem =
+            Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "the change has failed", advice);
+        Changed::Shown(Page::of_problem(&problem))
+    })
 }
 
 /// Adds the form's fields to the visit's address. A proxy adds its token to forged requests too, so these checks apply to every user.
@@ -190,23 +218,20 @@ async fn read_form(
 }
 
 async fn ask_to_log_in(head: &Parts, body: Body, mut visit: Visit) -> Result<Response, Problem> {
+    let is_logged_out = visit.credential == Credential::LoggedOut;
+    visit.unused_logins = visit.unused_logins.filter(|_| !is_logged_out);
     let renews = visit.unused_logins.is_some();
     Ok(match &visit.credential {
-        _ if visit.is_update && renews => live::expired(),
+        _ if visit.is_update && (renews || is_logged_out) => live::expired(),
         _ if visit.is_update => StatusCode::FORBIDDEN.into_response(),
-        Credential::EndedSession(failure) if head.method == Method::POST => {
+        credential if head.method == Method::POST => {
             // A token is found to have expired only if its signature is right, so this is no stranger's form.
-            let was_known = *failure == Failure::Token(TokenError::Expired);
-            read_form(
-                head,
-                body,
-                &mut visit,
-                if was_known { FORM_BYTES_MAX } else { LOGIN_BYTES_MAX },
-            )
-            .await?;
-            page(&visit, &late_form::show(&visit))
+            let was_known =
+                *credential == Credential::EndedSession(Failure::Token(TokenError::Expired));
+            let bytes_max = if was_known { FORM_BYTES_MAX } else { LOGIN_BYTES_MAX };
+            read_form(head, body, &mut visit, bytes_max).await?;
+            page(&visit, &late_form::after_session(&visit))
         }
-        _ if head.method == Method::POST => redirect(&Route::Login.address()),
         _ => {
             let login = if renews { Route::SignOn } else { Route::Login };
             redirect(&login.address().with("next", &visit.address))

@@ -17,6 +17,11 @@ const SESSION_MS_MAX: i64 = 12 * 3_600_000;
 
 pub(crate) struct SessionKey(LessSafeKey);
 
+/// The end of a session that begins now.
+pub(crate) fn end_from(now: Timestamp) -> Timestamp {
+    now.saturating_add_ms(SESSION_MS_MAX)
+}
+
 impl SessionKey {
     /// A cluster that takes no passwords has no secret. Anyone can derive the key then, and all tickets are tokens, which expire anyway.
     pub(crate) fn of(feed: &Feed) -> Self {
@@ -31,9 +36,9 @@ impl SessionKey {
     }
 
     /// `None` if the ticket is too large for the cookies.
-    pub(crate) fn seal(&self, ticket: &[u8], now: Timestamp) -> Option<String> {
+    pub(crate) fn seal(&self, ticket: &[u8], end: Timestamp) -> Option<String> {
         let nonce = cookies::random::<NONCE_LEN>();
-        let mut sealed = [&now.saturating_add_ms(SESSION_MS_MAX).0.to_be_bytes(), ticket].concat();
+        let mut sealed = [&end.0.to_be_bytes(), ticket].concat();
         let unique = Nonce::assume_unique_for_key(nonce);
         self.0.seal_in_place_append_tag(unique, Aad::empty(), &mut sealed).ok()?;
         Some(BASE64.encode([&nonce[..], &sealed].concat()))
@@ -61,8 +66,8 @@ mod tests {
 
     #[test]
     fn a_session_holds_on_every_gateway_of_its_cluster_until_its_end() {
-        let session = SessionKey::new(b"secret").seal(TICKET, NOW).unwrap();
-        let end = NOW.saturating_add_ms(SESSION_MS_MAX);
+        let end = end_from(NOW);
+        let session = SessionKey::new(b"secret").seal(TICKET, end).unwrap();
         let open = |secret: &[u8], now| SessionKey::new(secret).open(&session, now);
         assert_eq!(open(b"secret", NOW), Some((TICKET.to_vec().into(), end)));
         assert_eq!(open(b"secret", end), None);
@@ -72,7 +77,7 @@ mod tests {
     #[test]
     fn a_session_hides_its_ticket_and_cannot_be_changed() {
         let key = SessionKey::new(b"secret");
-        let bytes = BASE64.decode(key.seal(TICKET, NOW).unwrap()).unwrap();
+        let bytes = BASE64.decode(key.seal(TICKET, end_from(NOW)).unwrap()).unwrap();
         assert!(!bytes.windows(TICKET.len()).any(|part| part == TICKET));
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();

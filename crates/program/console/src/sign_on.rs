@@ -12,6 +12,7 @@ use http::{HeaderMap, StatusCode, header};
 use thalweg_auth::token::TokenError;
 use thalweg_login::Failure;
 use thalweg_oidc::{Error, Provider, TokenKind, Verifier};
+use thalweg_types::Timestamp;
 use tokio::sync::SemaphorePermit;
 
 use crate::cookies;
@@ -20,6 +21,7 @@ use crate::pages::login;
 use crate::problem::Problem;
 use crate::route::Route;
 use crate::server::{self, with_cookies};
+use crate::session::SessionKey;
 use crate::visit::Visit;
 
 /// After so many logins in a row without a page that has accepted the session, a message ends the loop.
@@ -93,7 +95,7 @@ impl SignOn {
             return failed(visit, &Problem::new(StatusCode::FORBIDDEN, what, advice));
         };
         let used = cookies::end_login(&verifier, options);
-        match self.session(visit, &verifier).await {
+        match self.session(visit, &verifier, continued_end(visit, headers)).await {
             Ok(session) => {
                 let count = visit.unused_logins.unwrap_or(0).saturating_add(1);
                 let set = [used, cookies::set_unused_logins(Some(count), options)];
@@ -111,7 +113,12 @@ impl SignOn {
         }
     }
 
-    async fn session(&self, visit: &Visit, verifier: &Verifier) -> Result<String, Problem> {
+    async fn session(
+        &self,
+        visit: &Visit,
+        verifier: &Verifier,
+        end: Option<Timestamp>,
+    ) -> Result<String, Problem> {
         self.provider.check_callback_issuer(visit.text("iss"))?;
         if !visit.text("error").is_empty() {
             return Err(Error::refused(visit.text("error"), visit.text("error_description")).into());
@@ -132,7 +139,7 @@ impl SignOn {
             };
             Problem::new(StatusCode::FORBIDDEN, identity::refusal(parts, token, &failure), advice)
         })?;
-        login::seal(visit, &ticket)
+        login::seal(visit, &ticket, end)
     }
 
     fn callback_url(&self) -> String {
@@ -153,6 +160,20 @@ impl From<Error> for Problem {
             _ => ASK,
         };
         Self::new(status, error.to_string(), advice)
+    }
+}
+
+/// A new token continues the browser's session. Otherwise windows that renew it at the same time would each get their own, and a logout
+/// would end only one.
+fn continued_end(visit: &Visit, headers: &HeaderMap) -> Option<Timestamp> {
+    match visit.credential {
+        Credential::Session(end) => Some(end),
+        Credential::EndedSession(Failure::Token(TokenError::Expired)) => {
+            let (parts, session) =
+                (&visit.shared.parts, cookies::session(headers, visit.shared.options));
+            SessionKey::of(&parts.feed).open(&session, parts.clock.now()).map(|(_, end)| end)
+        }
+        _ => None,
     }
 }
 

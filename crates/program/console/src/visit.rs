@@ -4,8 +4,8 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use thalweg_notation::StartAt;
-use thalweg_types::Caller;
 use thalweg_types::access::Right;
+use thalweg_types::{Caller, TopicId};
 
 use crate::Shared;
 use crate::gateway::Gateway;
@@ -81,6 +81,11 @@ impl Visit {
 
     pub(crate) fn may(&self, right: Right<'_>) -> bool {
         self.shared.parts.authorizer.allows(&self.caller, right)
+    }
+
+    /// It checks no permission, so it is for a topic that a call has already shown to the visitor.
+    pub(crate) fn topic_id(&self, name: &str) -> Option<TopicId> {
+        self.shared.parts.feed.with_image(|image| image.topic(name).map(|topic| topic.id))
     }
 
     pub(crate) fn takes_tokens(&self) -> bool {

@@ -3,6 +3,7 @@
 use std::error::Error;
 
 use thalweg_console::{Console, Options, Parts, SignOn};
+use thalweg_controller_client::ControllerClient;
 use thalweg_gateway::GatewayHandle;
 use thalweg_metadata_feed::Feed;
 use thalweg_oidc::{Https, Provider, Registration, TokenKind};
@@ -18,6 +19,7 @@ pub(super) fn start(
     settings: &Settings,
     gateway: &GatewayHandle,
     feed: &Feed,
+    controller: ControllerClient,
     machine: &Machine,
     operations: &Operations,
 ) -> Result<Option<Console>, StartError> {
@@ -29,6 +31,7 @@ pub(super) fn start(
         authenticator: machine.authenticator.clone(),
         authorizer: machine.authorizer(feed),
         feed: feed.clone(),
+        controller,
         clock: machine.clock.clone(),
         host_names: host_names(settings, machine.service),
         expectations: logins::expectations(&settings.sasl.token),

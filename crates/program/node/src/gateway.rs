@@ -121,7 +121,7 @@ impl Composition for Gateway {
             brokers: Arc::clone(&brokers),
             coordinators: Arc::clone(&coordinators) as _,
             feed: feed.clone(),
-            controller: client,
+            controller: client.clone(),
             standing: session.standing(),
             advertised: Advertised { endpoints: kafka.endpoints(), rack: rack(settings) },
             clock: machine.clock.clone(),
@@ -141,7 +141,7 @@ impl Composition for Gateway {
         };
         let gateway = serve(settings, grpc, cluster, &machine).await?;
         http_api::open(&gateway, &feed, &machine, &operations);
-        let console = console::start(settings, &gateway, &feed, &machine, &operations)?;
+        let console = console::start(settings, &gateway, &feed, client, &machine, &operations)?;
         // This comes last, because the edge sends HTTP clients only to a gateway whose Kafka port is open.
         let options = kafka::options(&settings.gateway.kafka);
         let options = ListenerOptions { room: machine.room.clone(), ..options };

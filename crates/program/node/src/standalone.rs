@@ -174,7 +174,7 @@ impl Standalone {
         };
         let gateway = gateway::serve(settings, addresses.grpc, cluster, &machine).await?;
         http_api::open(&gateway, &feed, &machine, &operations);
-        let console = console::start(settings, &gateway, &feed, &machine, &operations)?;
+        let console = console::start(settings, &gateway, &feed, client, &machine, &operations)?;
         Operations::started(&machine);
         let coordination = Coordination { coordinator, session, streams, between };
         // A node for tests does not wait for clients that a test has left behind.

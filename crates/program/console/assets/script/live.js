@@ -104,6 +104,8 @@ if (document.body.hasAttribute("data-stream")) {
   connect();
   document.addEventListener("visibilitychange", connect);
   addEventListener("pagehide", disconnect);
+  // A logout ends this stream too, and the reload would cancel its request.
+  document.querySelector("header form")?.addEventListener("submit", disconnect);
   pause?.addEventListener("click", () => {
     pause.setAttribute("aria-pressed", String(pause.getAttribute("aria-pressed") !== "true"));
     connect();

@@ -5,6 +5,7 @@ use thalweg_proto::admin::v1::UnreachedCoordinator;
 
 use super::text;
 use crate::command::Command;
+use crate::passes;
 use crate::problem::Problem;
 use crate::route::{Address, Route};
 use crate::visit::Visit;
@@ -185,6 +186,11 @@ pub(crate) fn queue_link(group: &str) -> Markup {
 
 pub(crate) fn broker_link(id: i32) -> Markup {
     html! { a href=(Route::Broker.address().with("broker", id)) { (id) } }
+}
+
+/// What every form that changes something must send. It is carried out only once.
+pub(crate) fn once(visit: &Visit) -> Markup {
+    html! { (hidden("token", &visit.token)) (hidden(passes::FORM_FIELD, &passes::of_new_form(visit))) }
 }
 
 /// Hands on, through the steps of a change, where the user was.

@@ -5,12 +5,13 @@ use maud::{Markup, html};
 use thalweg_proto::registry::v1 as proto;
 use thalweg_schema::{Form, Format, Schema, Strictness};
 
+use super::preview::{self, Basis, EDITOR_ID, Preview};
 use super::{Changed, subject};
 use crate::command::Command;
 use crate::html::widgets::{self, PAGE_ROWS, Tone, badge};
 use crate::html::{Page, findings, text};
 use crate::problem::Problem;
-use crate::route::Route;
+use crate::route::{Address, Route};
 use crate::visit::Visit;
 
 const FIELDS: [&str; 4] = ["subject", "type", "schema", "references"];
@@ -34,9 +35,9 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
 pub(super) async fn change(visit: &Visit) -> Result<Changed, Problem> {
     let failed =
         |problem| Changed::Shown(page(visit, widgets::problem(&problem)).failed(Some(&problem)));
-    let changed = match visit.text("checked") {
-        "" => check(visit).await.map(|result| Changed::Shown(page(visit, result))),
-        checked => save(visit, checked).await,
+    let changed = match preview::is_confirmed(visit) {
+        true => save(visit).await,
+        false => check(visit).await.map(|result| Changed::Shown(page(visit, result))),
     };
     Ok(changed.unwrap_or_else(failed))
 }
@@ -45,7 +46,7 @@ fn page(visit: &Visit, result: Markup) -> Page {
     let content = html! {
         h1 { "Add a schema" }
         (result)
-        form.stacked method="post" action=(Route::AddSchema.path()) {
+        form.stacked id=(EDITOR_ID) method="post" action=(Route::AddSchema.path()) {
             (widgets::hidden("token", &visit.token)) (widgets::way_back(visit))
             (widgets::field(visit, "subject", "Subject", "orders-value"))
             (widgets::choice(visit, "type", "Type", &Format::ALL.map(Format::name)))
@@ -87,7 +88,7 @@ async fn check(visit: &Visit) -> Result<Markup, Problem> {
         .option("--type", schema.format.to_lowercase())
         .options("--reference", schema.references.iter().map(reference_line))
         .reading(schema.text.clone());
-    Ok(html! {
+    let effect = html! {
         @match &latest {
             _ if !checked.incompatibilities.is_empty() => {
                 p.problem role="alert" { "It cannot be added, because it is not compatible at the level " (checked.level) "." }
@@ -100,24 +101,31 @@ async fn check(visit: &Visit) -> Result<Markup, Problem> {
             h2 { "Changes from version " (version) }
             (subject::differences(old, &as_stored(schema).await))
         }
-        @if checked.incompatibilities.is_empty() {
-            // A form of its own, so that what is saved is what was checked.
-            form.inline method="post" action=(Route::AddSchema.path()) {
-                (widgets::hidden("token", &visit.token)) (widgets::way_back(visit))
-                @for field in FIELDS { (widgets::hidden(field, visit.text(field))) }
-                button name="checked" value=(latest.as_ref().map_or(0, |it| it.version)) { "Save" }
-            }
-            details.more { summary { "The same on the command line" } (command) }
-        }
-        h2 { "Edit" }
-    })
+    };
+    if !checked.incompatibilities.is_empty() {
+        return Ok(html! { (effect) h2 { "Edit" } });
+    }
+    let with = |values: Address, field: &str| values.with(field, visit.text(field));
+    let preview = Preview {
+        effect,
+        values: FIELDS.into_iter().fold(Route::AddSchema.address(), with),
+        basis: basis(latest.as_ref()),
+        controls: html! { button { "Save" } },
+        command: html! { details.more { summary { "The same on the command line" } (command) } },
+    };
+    Ok(html! { (preview.show(visit)) h2.scripted { "Edit" } })
 }
 
-/// `checked` is the version that the user has compared it with, or 0.
-async fn save(visit: &Visit, checked: &str) -> Result<Changed, Problem> {
-    if latest(visit).await?.map_or(0, |it| it.version).to_string() != checked {
-        let what = "nothing was saved, because the subject has changed since the check";
-        return Err(Problem::new(StatusCode::CONFLICT, what, "Check the schema again."));
+/// The version that a schema is compared with.
+fn basis(latest: Option<&proto::SubjectVersion>) -> Basis {
+    Basis::of(&latest.map(|latest| (latest.version, latest.id)))
+}
+
+async fn save(visit: &Visit) -> Result<Changed, Problem> {
+    if let Err(outdated) = basis(latest(visit).await?.as_ref()).check(visit) {
+        let again = widgets::or_problem(check(visit).await);
+        let result = html! { (widgets::problem(&outdated)) (again) };
+        return Ok(Changed::Shown(page(visit, result).failed(Some(&outdated))));
     }
     let (subject, schema) = (name(visit).to_owned(), Some(candidate(visit)?));
     let request = proto::RegisterSchemaRequest { subject, schema, ..Default::default() };

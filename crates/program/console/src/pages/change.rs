@@ -1,6 +1,6 @@
 //! The changes that share one flow: a form, a preview with the command, and a confirmation.
 //!
-//! Only the confirmation changes anything. It makes the plan again, so it trusts nothing that the preview has worked out.
+//! Only the confirmation changes anything. It makes the plan again, and applies it if the plan has the same basis as its preview.
 
 mod backups;
 mod groups;
@@ -14,15 +14,13 @@ use futures_util::future::BoxFuture;
 use maud::{Markup, html};
 
 use super::Changed;
+use super::preview::{Basis, EDITOR_ID, Preview};
 use crate::command::Command;
 use crate::html::{Page, text, widgets};
 use crate::notice::Notice;
 use crate::problem::Problem;
 use crate::route::{Action, Address, Route};
 use crate::visit::Visit;
-
-/// Of the form that confirms a change.
-const CONFIRMATION_ID: &str = "confirm";
 
 #[derive(Clone, Copy)]
 enum Field {
@@ -37,6 +35,7 @@ enum Field {
 /// What a filled form would do.
 struct Plan<'a> {
     effect: Markup,
+    basis: Basis,
     confirmation: Confirmation,
     command: Command,
     /// The notice afterwards.
@@ -53,12 +52,20 @@ enum Next {
     Away(Address),
 }
 
+#[derive(Debug)]
 enum Confirmation {
     Button,
-    /// Data is lost, so this name must be typed.
+    /// Data is lost, or a typo would go unnoticed, so this name must be typed.
     Name(String),
     /// The password is asked for last, so that it never appears in a URL.
     Password,
+}
+
+impl Plan<'_> {
+    /// A click is no consent to a loss that has arisen since the preview.
+    fn basis_with_consent(&self) -> Basis {
+        Basis::of(&(&self.basis, &self.confirmation))
+    }
 }
 
 pub(super) async fn show(visit: &Visit, action: Action) -> Page {
@@ -71,23 +78,31 @@ pub(super) async fn show(visit: &Visit, action: Action) -> Page {
     }
 }
 
-pub(super) async fn confirm(visit: &Visit, action: Action) -> Result<Changed, Problem> {
-    let plan = plan(visit, action).await?;
+pub(super) async fn confirm(visit: &Visit, action: Action) -> Changed {
+    let plan = match plan(visit, action).await {
+        Ok(plan) => plan,
+        Err(problem) => {
+            let content = html! { (widgets::problem(&problem)) p { "Nothing was changed." } };
+            return Changed::Shown(page(visit, action, content).failed(Some(&problem)));
+        }
+    };
     let again = preview(visit, action, &plan);
-    let applied = match &plan.confirmation {
-        Confirmation::Name(name) if !is_typed(name, visit.text("confirmation")) => {
+    let checked = plan.basis_with_consent().check(visit);
+    let applied = match (checked, &plan.confirmation) {
+        (Err(outdated), _) => Err(outdated),
+        (_, Confirmation::Name(name)) if !is_typed(name, visit.text("confirmation")) => {
             Err(Problem::input("nothing was changed, because the name differs"))
         }
         _ => plan.apply.await,
     };
-    Ok(match (applied, plan.next) {
+    match (applied, plan.next) {
         (Ok(()), Next::Back(result)) => Changed::back(visit, plan.done, result),
         (Ok(()), Next::Away(list)) => Changed::Done(Notice { text: plan.done, link: None }, list),
         (Err(problem), _) => {
             let content = html! { (widgets::problem(&problem)) (again) };
             Changed::Shown(page(visit, action, content).failed(Some(&problem)))
         }
-    })
+    }
 }
 
 /// The preview and the confirmation, as a part of another page. That page's address has the action's fields.
@@ -146,7 +161,7 @@ async fn plan(visit: &Visit, action: Action) -> Result<Plan<'_>, Problem> {
         Action::RestoreTopic => topics::restore(visit),
         Action::SendBack => letters::send_back(visit).await,
         Action::Discard => letters::discard(visit).await,
-        Action::BackUp => backups::take(visit),
+        Action::BackUp => backups::take(visit).await,
         Action::SendAgain => records::send_again(visit).await,
         Action::DeleteGroup => groups::delete(visit).await,
         Action::DeleteOffsets => groups::delete_offsets(visit).await,
@@ -170,7 +185,7 @@ fn page(visit: &Visit, action: Action, below: Markup) -> Page {
     let content = html! {
         h1 { (title) }
         @if has_form(action) {
-            form.inline action=(Route::Change(action).path()) {
+            form.inline id=(EDITOR_ID) action=(Route::Change(action).path()) {
                 (widgets::way_back(visit))
                 @for field in fields {
                     @match *field {
@@ -189,27 +204,24 @@ fn page(visit: &Visit, action: Action, below: Markup) -> Page {
 
 fn preview(visit: &Visit, action: Action, plan: &Plan<'_>) -> Markup {
     let loses_data = matches!(plan.confirmation, Confirmation::Name(_));
-    html! {
-        div.effect.bad[loses_data] { (plan.effect) }
-        form.inline id=(CONFIRMATION_ID) method="post" action=(Route::Change(action).path()) {
-            (widgets::hidden("token", &visit.token)) (widgets::way_back(visit))
-            @for field in form(action).1 {
-                @let (Field::Given(name) | Field::Typed(name, ..) | Field::Chosen(name, ..)) = *field;
-                @for value in visit.address.all(name) { (widgets::hidden(name, value)) }
-            }
-            @match &plan.confirmation {
-                Confirmation::Button => {}
-                Confirmation::Name(name) => label {
-                    span { "To confirm, type " code { (text::name(name)) } }
-                    input name="confirmation" autocomplete="off" spellcheck="false";
-                },
-                Confirmation::Password => label { "New password" input type="password" name="password" autocomplete="new-password"; },
-            }
-            button.danger[loses_data] { "Confirm" }
-            @if let Some(back) = visit.back() { a.cancel href=(back) { "Cancel" } }
+    let values = form(action).1.iter().fold(action.address(), |values, field| {
+        let (Field::Given(name) | Field::Typed(name, ..) | Field::Chosen(name, ..)) = *field;
+        values.with_all(name, visit.address.all(name))
+    });
+    let controls = html! {
+        @match &plan.confirmation {
+            Confirmation::Button => {}
+            Confirmation::Name(name) => label {
+                span { "To confirm, type " code { (text::name(name)) } }
+                input name="confirmation" autocomplete="off" spellcheck="false";
+            },
+            Confirmation::Password => label { "New password" input type="password" name="password" autocomplete="new-password"; },
         }
-        (widgets::same_as(&plan.command))
-    }
+        button.danger[loses_data] { "Confirm" }
+    };
+    let effect = html! { div.effect.bad[loses_data] { (plan.effect) } };
+    let (basis, command) = (plan.basis_with_consent(), widgets::same_as(&plan.command));
+    Preview { effect, values, basis, controls, command }.show(visit)
 }
 
 /// A field that the user must fill in, without blanks around it.

@@ -87,7 +87,7 @@ pub(super) async fn form(visit: &Visit, problem: Option<&Problem>) -> Result<Pag
         @if let Some(problem) = problem { (widgets::problem(problem)) }
         (widgets::figures([("Value", value(name, config.value.as_deref())), ("Source", source(&config)), ("Default", value(name, default(&config, false).as_deref()))]))
         form.inline method="post" action=(owner.form().route().path()) {
-            (widgets::hidden_all(&owner.form().with("config", name).with("token", &visit.token))) (widgets::way_back(visit))
+            (widgets::once(visit)) (widgets::hidden_all(&owner.form().with("config", name))) (widgets::way_back(visit))
             label {
                 "New value" (unit_hint(name))
                 input name="value" value=(if problem.is_some() { visit.text("value") } else { current }) autocomplete="off" spellcheck="false";

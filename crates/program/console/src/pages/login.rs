@@ -1,15 +1,17 @@
-//! Logs a user in with a password or a token, checked as on any other listener.
+//! Logs a user in with a password or a token, checked as on any other listener, and out again.
 
 use http::StatusCode;
 use maud::html;
+use thalweg_types::Timestamp;
 
 use super::Changed;
 use crate::html::{Page, widgets};
-use crate::identity;
+use crate::notice::Notice;
 use crate::problem::Problem;
 use crate::route::{Address, Route};
-use crate::session::SessionKey;
+use crate::session::{SessionKey, end_from};
 use crate::visit::Visit;
+use crate::{identity, passes};
 
 pub(crate) fn form(visit: &Visit, problem: Option<&Problem>) -> Page {
     let content = html! {
@@ -35,9 +37,14 @@ pub(crate) fn form(visit: &Visit, problem: Option<&Problem>) -> Page {
 
 pub(super) async fn change(visit: &Visit) -> Changed {
     match session(visit).await {
-        Ok(session) => Changed::Session(session, next(visit.text("next"))),
+        Ok(session) => Changed::Session(session, None, next(visit.text("next"))),
         Err(problem) => Changed::Shown(form(visit, Some(&problem))),
     }
+}
+
+pub(super) async fn log_out(visit: &Visit) -> Changed {
+    let notice = passes::end_session(visit).await.err().map(|text| Notice { text, link: None });
+    Changed::Session(String::new(), notice, Route::Login.address())
 }
 
 /// The page that follows a login. It is always one of this console, and never a step of another login.
@@ -46,9 +53,15 @@ pub(crate) fn next(wanted: &str) -> Address {
     next.unwrap_or_else(|| Route::Cluster.address())
 }
 
-pub(crate) fn seal(visit: &Visit, ticket: &[u8]) -> Result<String, Problem> {
+/// With an `end`, it continues the session that has this end.
+pub(crate) fn seal(
+    visit: &Visit,
+    ticket: &[u8],
+    end: Option<Timestamp>,
+) -> Result<String, Problem> {
     let parts = &visit.shared.parts;
-    let session = SessionKey::of(&parts.feed).seal(ticket, parts.clock.now());
+    let end = end.unwrap_or_else(|| end_from(parts.clock.now()));
+    let session = SessionKey::of(&parts.feed).seal(ticket, end);
     let advice = "An administrator must have the provider put fewer groups or claims into it.";
     let what = "the token is too large for a browser's cookies";
     session.ok_or_else(|| Problem::new(StatusCode::BAD_REQUEST, what, advice))
@@ -72,5 +85,9 @@ async fn session(visit: &Visit) -> Result<String, Problem> {
         }
         token => logins.ticket_for_token(caller, token).await,
     };
-    seal(visit, &ticket.map_err(|failure| refused(identity::refusal(parts, token, &failure)))?)
+    seal(
+        visit,
+        &ticket.map_err(|failure| refused(identity::refusal(parts, token, &failure)))?,
+        None,
+    )
 }

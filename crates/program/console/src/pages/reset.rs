@@ -1,4 +1,7 @@
-//! Resets a group's offsets, after a preview of what will be read again or skipped.
+//! Resets a group's offsets to those of a preview, which says what will be read again or skipped.
+
+use std::collections::HashMap;
+use std::ops::Range;
 
 use http::StatusCode;
 use maud::{Markup, html};
@@ -6,7 +9,10 @@ use thalweg_notation::StartAt;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::reset_group_offsets_request::To;
 use thalweg_proto::common::v1::ErrorDetail;
+use thalweg_proto::consumer::v1::{CommitRequest, OffsetToCommit};
+use thalweg_rpc::Error;
 
+use super::preview::{self, Basis, EDITOR_ID, Preview};
 use super::{Changed, group};
 use crate::command::Command;
 use crate::html::widgets::Column::{Number, Text};
@@ -20,16 +26,22 @@ const PARTLY_HIDDEN: &str =
     "permissions hide some topics of this group, so it cannot be reset as a whole";
 const ENTER_TOPIC: &str = "Enter a topic to reset only that one.";
 
+const PARTITIONS_PER_COMMIT: usize = 1000;
+
+type Row = proto::ResetPartition;
+
+/// The offsets of the logs in which the group has not committed yet, by topic and partition.
+type Logs = HashMap<(String, i32), Range<i64>>;
+
 /// What the form asks for.
 struct Reset<'a> {
     group: &'a str,
-    /// `None`: every partition with a committed offset.
-    topic: Option<&'a str>,
+    /// Empty: every partition with a committed offset.
+    topics: Vec<String>,
     to: To,
 }
 
 pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
-    let id = visit.required("group")?;
     let preview = match visit.text("to").trim() {
         "" => Ok(
             html! { p.quiet { "Nothing changes until you confirm the preview. The group must have no members." } },
@@ -37,30 +49,36 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         _ => preview(visit).await,
     };
     let problem = preview.as_ref().err().cloned();
-    let content = html! { (form(visit, id)) (widgets::or_problem(preview)) };
-    Ok(group::page(id, Route::Reset, content).failed(problem.as_ref()))
+    Ok(page(visit, widgets::or_problem(preview))?.failed(problem.as_ref()))
 }
 
 pub(super) async fn change(visit: &Visit) -> Result<Changed, Problem> {
-    let reset = Reset::of(visit)?;
-    let applied = reset.apply(visit).await;
-    let content = match &applied {
-        Ok(partitions) if partitions.iter().all(|partition| partition.error.is_none()) => {
-            let result = Route::Group.of_group(reset.group);
-            return Ok(Changed::back(visit, "The offsets are reset.", result));
+    let mut reset = Reset::of(visit)?;
+    let rows = match reset.apply(visit).await {
+        Ok(rows) => rows,
+        Err(problem) => {
+            let again = preview(visit).await.unwrap_or_default();
+            let content = html! { (widgets::problem(&problem)) (again) };
+            return Ok(Changed::Shown(page(visit, content)?.failed(Some(&problem))));
         }
-        Ok(partitions) => effects(partitions, Problem::check_change),
-        Err(problem) => html! { (widgets::problem(problem)) (form(visit, reset.group)) },
     };
-    let content = html! { (content) (widgets::same_as(&reset.command())) };
-    Ok(Changed::Shown(
-        group::page(reset.group, Route::Reset, content).failed(applied.err().as_ref()),
-    ))
+    if rows.iter().all(|row| row.error.is_none()) {
+        let result = Route::Group.of_group(reset.group);
+        return Ok(Changed::back(visit, "The offsets are reset.", result));
+    }
+    let logs = reset.logs(visit, &rows).await.unwrap_or_default();
+    let content = html! { (effects(&rows, &logs, Problem::check_change)) (widgets::same_as(&reset.command())) };
+    Ok(Changed::Shown(group::page(reset.group, Route::Reset, content)))
+}
+
+fn page(visit: &Visit, below: Markup) -> Result<Page, Problem> {
+    let id = visit.required("group")?;
+    Ok(group::page(id, Route::Reset, html! { (form(visit, id)) (below) }))
 }
 
 fn form(visit: &Visit, id: &str) -> Markup {
     html! {
-        form.inline action=(Route::Reset.path()) {
+        form.inline id=(EDITOR_ID) action=(Route::Reset.path()) {
             (widgets::hidden("group", id)) (widgets::way_back(visit))
             (widgets::field(visit, "to", "To: earliest, latest, an offset, a time, or a shift", "earliest, 1h, 2026-01-31, -100"))
             (widgets::field(visit, "topic", "Topic", "all that it has read"))
@@ -70,47 +88,87 @@ fn form(visit: &Visit, id: &str) -> Markup {
 }
 
 async fn preview(visit: &Visit) -> Result<Markup, Problem> {
-    let reset = Reset::of(visit)?;
-    let trial = visit.gateway.admin().reset_group_offsets(reset.request(true)).await?.into_inner();
-    if trial.filtered() {
+    let mut reset = Reset::of(visit)?;
+    let Some(rows) = reset.plan(visit).await? else {
         return Ok(widgets::empty(
             &format!("Your {PARTLY_HIDDEN}."),
             html! { p { (ENTER_TOPIC) } },
         ));
-    }
-    let partitions = trial.partitions;
-    if partitions.is_empty() {
+    };
+    if rows.is_empty() {
         return Ok(widgets::empty(
             "The group has no committed offsets.",
             html! { p { "Enter a topic to set offsets for it." } },
         ));
     }
-    Ok(html! {
+    let (logs, left_out) = (reset.logs(visit, &rows).await?, left_out(visit, &rows));
+    let effect = html! {
         h2 { "Preview" }
-        (effects(&partitions, Problem::check))
-        form.inline method="post" action=(Route::Reset.path()) {
-            (widgets::hidden("token", &visit.token)) (widgets::hidden("group", reset.group)) (widgets::way_back(visit))
-            (widgets::hidden("topic", reset.topic.unwrap_or_default())) (widgets::hidden("to", &reset.position()))
-            button.danger { "Reset " (text::counted(partitions.len(), "partition")) }
+        (effects(&rows, &logs, Problem::check))
+        @if left_out > 0 {
+            p.effect {
+                "The group has no offset to shift in " (text::counted(left_out, "other partition"))
+                ". Its consumers start there where " code { "auto.offset.reset" } " says."
+            }
         }
-        (widgets::same_as(&reset.command()))
-    })
+        (preview::with_offsets(rows.iter().map(|row| row.error.is_none().then_some(row.offset))))
+    };
+    let values = Route::Reset.of_group(reset.group).with("topic", visit.text("topic"));
+    let preview = Preview {
+        effect,
+        values: values.with("to", reset.position()),
+        basis: basis(visit, &rows),
+        controls: html! { button.danger { "Reset " (text::counted(rows.len(), "partition")) } },
+        command: widgets::same_as(&reset.command()),
+    };
+    Ok(preview.show(visit))
+}
+
+/// The new offsets are no part of it, because the end of a log moves all the time.
+fn basis(visit: &Visit, rows: &[Row]) -> Basis {
+    let state = |row: &Row| {
+        (visit.topic_id(&row.topic), row.partition, row.previous_offset, row.error.is_some())
+    };
+    Basis::of(&rows.iter().map(state).collect::<Vec<_>>())
+}
+
+/// The number of partitions that the rows' topics have besides.
+fn left_out(visit: &Visit, rows: &[Row]) -> usize {
+    let image = visit.shared.parts.feed.image();
+    let missing = |rows: &[Row]| {
+        Some(image.topic(&rows.first()?.topic)?.partitions.len().saturating_sub(rows.len()))
+    };
+    rows.chunk_by(|one, next| one.topic == next.topic).filter_map(missing).sum()
+}
+
+fn topics(rows: &[Row]) -> Vec<String> {
+    let by_topic = rows.chunk_by(|one, next| one.topic == next.topic);
+    by_topic.filter_map(|rows| Some(rows.first()?.topic.clone())).collect()
 }
 
 /// `check` describes a partition's error. Only a real reset, not a preview, may have been applied in spite of an error.
 fn effects(
-    partitions: &[proto::ResetPartition],
+    partitions: &[Row],
+    logs: &Logs,
     check: fn(Option<ErrorDetail>) -> Result<(), Problem>,
 ) -> Markup {
-    let moved = |partition: &proto::ResetPartition| {
-        Some(partition.offset - partition.previous_offset.filter(|_| partition.error.is_none())?)
+    let moved = |row: &Row| Some(row.offset - row.previous_offset.filter(|_| row.error.is_none())?);
+    // The records before and after a first commit.
+    let split = |row: &Row| {
+        let log = logs.get(&(row.topic.clone(), row.partition))?;
+        Some(((row.offset - log.start).max(0), (log.end - row.offset).max(0)))
     };
-    let moves = || partitions.iter().filter_map(moved);
+    let (moves, splits) =
+        (|| partitions.iter().filter_map(moved), || partitions.iter().filter_map(split));
+    let records = |count: i64| cell(text::counted(count, "record"));
+    let skipped = moves().filter(|by| *by > 0).chain(splits().map(|(before, _)| before));
     let figures = [
-        ("Read again", cell(text::counted(-moves().filter(|by| *by < 0).sum::<i64>(), "record"))),
-        ("Skipped", cell(text::counted(moves().filter(|by| *by > 0).sum::<i64>(), "record"))),
+        ("Read again", records(-moves().filter(|by| *by < 0).sum::<i64>())),
+        ("Skipped", records(skipped.sum())),
     ];
-    let row = |partition: &proto::ResetPartition| {
+    let first_read = (!logs.is_empty())
+        .then(|| ("Read after a first commit", records(splits().map(|(_, after)| after).sum())));
+    let row = |partition: &Row| {
         let records =
             Route::Records.of_topic(&partition.topic).with("partition", partition.partition);
         let between = |first: i64, words: String| html! { a href=(records.clone().with("from", first)) { (words) } };
@@ -120,7 +178,14 @@ fn effects(
             text::known(partition.error.is_none().then(|| partition.offset.to_string())),
             match moved(partition) {
                 _ if partition.error.is_some() => cell("failed"),
-                None => cell("first commit"),
+                None => match split(partition) {
+                    Some((before, after)) => cell(format!(
+                        "first commit: skips {}, reads {}",
+                        text::counted(before, "record"),
+                        text::number(after)
+                    )),
+                    None => cell("first commit"),
+                },
                 Some(0) => cell("unchanged"),
                 Some(by @ 1..) => {
                     between(partition.offset - by, format!("skips {}", text::counted(by, "record")))
@@ -139,7 +204,7 @@ fn effects(
         @if let Some(first) = failed.first() {
             (widgets::problem(&Problem { what: format!("{} failed: {}", text::counted(failed.len(), "partition"), first.what), ..first.clone() }))
         }
-        (widgets::figures(figures))
+        (widgets::figures(figures.into_iter().chain(first_read)))
         (widgets::table("Offsets", columns, partitions.iter().take(PAGE_ROWS).map(row)))
         @if partitions.len() > PAGE_ROWS {
             p.quiet { "And " (text::counted(partitions.len() - PAGE_ROWS, "more partition")) ", which the totals include." }
@@ -150,33 +215,129 @@ fn effects(
 impl<'a> Reset<'a> {
     fn of(visit: &'a Visit) -> Result<Self, Problem> {
         let topic = Some(visit.text("topic").trim()).filter(|topic| !topic.is_empty());
-        Ok(Self { group: visit.required("group")?, topic, to: parse(visit.text("to").trim())? })
+        let topics = topic.into_iter().map(str::to_owned).collect();
+        Ok(Self { group: visit.required("group")?, topics, to: parse(visit.text("to").trim())? })
     }
 
-    /// The gateway would reset only the visible topics, and the group may have got a hidden one since the preview.
-    async fn apply(&self, visit: &Visit) -> Result<Vec<proto::ResetPartition>, Problem> {
-        let mut admin = visit.gateway.admin();
-        if self.topic.is_none()
-            && admin.reset_group_offsets(self.request(true)).await?.get_ref().filtered()
-        {
-            let what = format!("your {PARTLY_HIDDEN}");
-            return Err(Problem::new(StatusCode::FORBIDDEN, what, ENTER_TOPIC));
+    /// The new offsets as of now. `None` if the gateway would reset only the topics that the user can see.
+    async fn plan(&mut self, visit: &Visit) -> Result<Option<Vec<Row>>, Problem> {
+        let trial = self.trial(visit, self.to).await?;
+        if trial.filtered() {
+            return Ok(None);
         }
-        let applied = admin.reset_group_offsets(self.request(false)).await;
-        applied.map(|applied| applied.into_inner().partitions).map_err(Problem::of_change)
+        if matches!(self.to, To::Shift(_)) || left_out(visit, &trial.partitions) == 0 {
+            return Ok(Some(trial.partitions));
+        }
+        // Without a commit, consumers would start where their settings say, and not at this position.
+        self.topics = topics(&trial.partitions);
+        Ok(Some(self.trial(visit, self.to).await?.partitions))
     }
 
-    fn request(&self, dry_run: bool) -> proto::ResetGroupOffsetsRequest {
+    async fn logs(&self, visit: &Visit, rows: &[Row]) -> Result<Logs, Problem> {
+        let is_first = |row: &Row| row.previous_offset.is_none() && row.error.is_none();
+        if !rows.iter().any(is_first) {
+            return Ok(Logs::new());
+        }
+        let starts = self.trial(visit, To::Earliest(true)).await?.partitions;
+        let ends = self.trial(visit, To::Latest(true)).await?.partitions;
+        let by_name = |rows: Vec<Row>| -> HashMap<_, _> {
+            rows.into_iter()
+                .filter(is_first)
+                .map(|it| ((it.topic, it.partition), it.offset))
+                .collect()
+        };
+        let (starts, ends) = (by_name(starts), by_name(ends));
+        let log = |(name, start): ((String, i32), i64)| {
+            let end = *ends.get(&name)?;
+            Some((name, start..end))
+        };
+        Ok(starts.into_iter().filter_map(log).collect())
+    }
+
+    /// Commits the offsets of the preview, and returns each partition's result.
+    async fn apply(&mut self, visit: &Visit) -> Result<Vec<Row>, Problem> {
+        let hidden =
+            || Problem::new(StatusCode::FORBIDDEN, format!("your {PARTLY_HIDDEN}"), ENTER_TOPIC);
+        let mut rows = self.plan(visit).await?.ok_or_else(hidden)?;
+        basis(visit, &rows).check(visit)?;
+        let shown = preview::offsets(visit, rows.len())?;
+        let starts = self.trial(visit, To::Earliest(true)).await?.partitions;
+        let starts: HashMap<_, _> =
+            starts.into_iter().map(|it| ((it.topic, it.partition), it.offset)).collect();
+        let mut moving = Vec::new();
+        for (row, offset) in rows.iter_mut().zip(shown) {
+            if let Some(offset) = offset {
+                // Consumers would not start at an offset that has left the log, but where their settings say.
+                if starts
+                    .get(&(row.topic.clone(), row.partition))
+                    .is_some_and(|start| offset < *start)
+                {
+                    return Err(preview::outdated());
+                }
+                row.offset = offset;
+                moving.push(row);
+            }
+        }
+        let is_queue = match group::lag(visit, self.group).await {
+            Err(problem) if problem.status == StatusCode::NOT_FOUND => false,
+            lag => lag?.r#type() == proto::GroupType::Share,
+        };
+        if is_queue {
+            for row in moving {
+                row.error = self.move_queue(visit, row).await;
+            }
+        } else {
+            for chunk in moving.chunks_mut(PARTITIONS_PER_COMMIT) {
+                self.commit(visit, chunk).await;
+            }
+        }
+        Ok(rows)
+    }
+
+    async fn commit(&self, visit: &Visit, rows: &mut [&mut Row]) {
+        let mut request = CommitRequest { group_id: self.group.to_owned(), ..Default::default() };
+        for row in rows.iter() {
+            let (topic, partition, offset) = (row.topic.clone(), row.partition, row.offset);
+            request.offsets.push(OffsetToCommit { topic, partition, offset, ..Default::default() });
+        }
+        let errors: Vec<_> = match visit.gateway.consumer().commit(request).await {
+            Ok(done) => done.into_inner().partitions.into_iter().map(|it| it.error).collect(),
+            Err(status) => vec![Some(Error::from(status).to_detail()); rows.len()],
+        };
+        for (row, error) in rows.iter_mut().zip(errors) {
+            row.error = error;
+        }
+    }
+
+    /// A queue takes no commits, and a reset has only one offset for all of its partitions.
+    async fn move_queue(&self, visit: &Visit, row: &Row) -> Option<ErrorDetail> {
+        let scope = proto::ResetScope { topic: row.topic.clone(), partitions: vec![row.partition] };
+        let request = self.request(vec![scope], To::Offset(row.offset), false);
+        match visit.gateway.admin().reset_group_offsets(request).await {
+            Ok(done) => done.into_inner().partitions.pop().and_then(|it| it.error),
+            Err(status) => Some(Error::from(status).to_detail()),
+        }
+    }
+
+    async fn trial(
+        &self,
+        visit: &Visit,
+        to: To,
+    ) -> Result<proto::ResetGroupOffsetsResponse, Problem> {
         let scope =
-            |topic: &str| proto::ResetScope { topic: topic.to_owned(), partitions: Vec::new() };
-        let scopes = self.topic.into_iter().map(scope).collect();
-        proto::ResetGroupOffsetsRequest {
-            share_group: false,
-            group_id: self.group.to_owned(),
-            scopes,
-            to: Some(self.to),
-            dry_run,
-        }
+            |topic: &String| proto::ResetScope { topic: topic.clone(), partitions: Vec::new() };
+        let request = self.request(self.topics.iter().map(scope).collect(), to, true);
+        Ok(visit.gateway.admin().reset_group_offsets(request).await?.into_inner())
+    }
+
+    fn request(
+        &self,
+        scopes: Vec<proto::ResetScope>,
+        to: To,
+        dry_run: bool,
+    ) -> proto::ResetGroupOffsetsRequest {
+        let (group_id, to) = (self.group.to_owned(), Some(to));
+        proto::ResetGroupOffsetsRequest { group_id, scopes, to, dry_run, share_group: false }
     }
 
     /// A relative time is converted to a fixed time, so that the reset does what its preview showed.
@@ -192,7 +353,7 @@ impl<'a> Reset<'a> {
 
     fn command(&self) -> Command {
         let command =
-            Command::new("group reset").operand(self.group).options("--topic", self.topic);
+            Command::new("group reset").operand(self.group).options("--topic", &self.topics);
         match self.to {
             To::Shift(by) => command.option("--shift", by),
             _ => command.option("--to", self.position()),
@@ -226,7 +387,7 @@ mod tests {
     #[test]
     fn the_confirmed_position_is_the_previewed_one() {
         for text in ["Earliest", "end", "100", "+100", "-100", "+0", "1h", "2026-01-31"] {
-            let reset = Reset { group: "g", topic: None, to: parse(text).unwrap() };
+            let reset = Reset { group: "g", topics: Vec::new(), to: parse(text).unwrap() };
             assert_eq!(parse(&reset.position()), Ok(reset.to), "{text}");
         }
         assert_eq!((parse("100"), parse("+100")), (Ok(To::Offset(100)), Ok(To::Shift(100))));

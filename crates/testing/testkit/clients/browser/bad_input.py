@@ -230,7 +230,7 @@ def other_sites_get_nothing(person: Visitor) -> None:
     person.open("/topic/write?topic=odd")
     token = person.page.locator("[name=token]").input_value()
     http, address = person.page.request, person.arguments.console + "/topic/write"
-    form: dict[str, str | float | bool] = {"topic": "odd", "value": "forged"}
+    form: dict[str, str | float | bool] = {"topic": "odd", "value": "forged", "pass": person.page.locator("[name=pass]").input_value()}
     assert http.post(address, form=form).status == 403
     assert http.post(address, form=form | {"token": token}, headers={"Origin": "http://127.0.0.1:1"}).status == 403
     assert http.get(address + "?topic=odd", headers={"Host": "site.example"}).status == 403

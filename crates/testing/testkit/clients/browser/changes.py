@@ -131,7 +131,10 @@ def rights_are_given_and_taken(person: Visitor) -> None:
     before = person.run(export)
     person.follow("Security")
     preview(person, "Add a member", {"Role": "staff", "Member": "bob"})
-    giving = [confirm(person)]
+    person.sees("No user with a password has this name")
+    person.submit("Confirm", {})
+    person.sees("Nothing was changed")
+    giving = [confirm(person, "bob")]
     rule = {"Principal": "Role:staff", "Name": "eu.", "From": "127.0.0.0/8"}
     preview(person, "Add an ACL", rule, {"Operation": "Write", "Resource": "group", "Match": "prefix"})
     person.sees("the ACL would do nothing")

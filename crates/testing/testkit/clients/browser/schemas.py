@@ -88,8 +88,7 @@ def a_version_is_checked_and_added(person: Visitor) -> None:
     assert versions() == before, "a check saves nothing"
     person.run("thalweg schema add orders-value - --type avro", order(coupon, {"name": "note", "type": "string", "default": ""}))
     person.submit("Save", {})
-    person.sees("the subject has changed since the check")
-    person.submit("Check", {})
+    person.sees("the preview is out of date", "Changes from version 3")
     person.submit("Save", {})
     person.notice("saved as version 4")
     person.sees("Changes from version 3 to version 4")

@@ -94,6 +94,23 @@ def a_logout_lasts(person: Visitor, provider: AnyProvider) -> None:
         assert person.page.url == person.arguments.console + "/topics"
 
 
+def a_page_that_reloads_at_the_logout_does_not_log_in_again(person: Visitor, provider: AnyProvider) -> None:
+    """The logout is sent past the browser, which so keeps its cookies, as it does until the answer arrives."""
+    person.open("/topic/tail?topic=orders")
+    person.sees("Waiting for records")
+    cookies = "; ".join(f"{cookie['name']}={cookie['value']}" for cookie in person.page.context.cookies())
+    browser = person.page.context.browser
+    assert browser is not None
+    other = browser.new_context(ignore_https_errors=True)
+    form: dict[str, str | float | bool] = {"token": person.page.locator("[name=token]").input_value()}
+    assert other.request.post(person.arguments.other_gateway + "/logout", form=form, headers={"Cookie": cookies}, max_redirects=0).status == 303
+    other.close()
+    expect(person.page.get_by_role("heading", level=1)).to_have_text("Log in")
+    assert cookie_names(person) == ["__Host-thalweg-token"]
+    person.follow(provider.link)
+    is_carol(person)
+
+
 def a_login_returns_only_to_the_console(person: Visitor) -> None:
     for elsewhere in ("//example.com/", "https://example.com/", "/login/provider", "/topics?filter=" + "x" * 5000):
         answer = person.page.request.get(person.arguments.console + "/login/provider", params={"next": elsewhere})
@@ -187,7 +204,7 @@ def a_header_comes_before_the_cookie(person: Visitor) -> None:
     bearer = {"Authorization": "Bearer " + token}
     shown = request.get(console + "/topic/write?topic=orders", headers=bearer).text()
     assert "carol" in shown and "Log out" not in shown
-    form = {"topic": "orders", "value": "by proxy", "token": re.findall('name="token" value="([^"]+)"', shown)[0]}
+    form = {"topic": "orders", "value": "by proxy"} | dict(re.findall('name="(token|pass)" value="([^"]+)"', shown))
     for headers, fields, status in (({"Sec-Fetch-Site": "cross-site"}, {}, 403), ({}, {"token": ""}, 403), ({}, {}, 303)):
         assert request.post(console + "/topic/write", headers=bearer | headers, form=form | fields, max_redirects=0).status == status
     assert person.run("thalweg consume orders") == "by proxy\n"
@@ -308,6 +325,7 @@ def main() -> None:
         if isinstance(provider, Keycloak):
             provider.rotate_keys()
         a_logout_lasts(person, provider)
+        a_page_that_reloads_at_the_logout_does_not_log_in_again(person, provider)
         a_login_returns_only_to_the_console(person)
         sessions_that_no_page_accepts_end_in_a_message(person)
         if isinstance(provider, OidcProvider):

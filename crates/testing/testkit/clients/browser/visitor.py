@@ -10,10 +10,12 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from playwright.sync_api import Locator, Page, expect, sync_playwright
+from playwright.sync_api import Locator, Page, Route, expect, sync_playwright
 
 WIDE, NARROW = 1400, 400
 PATIENCE_MS = 60_000
+# The time that a second click gets to send its request.
+SECOND_CLICK_MS = 150
 # It is always five and a half hours ahead of UTC.
 ZONE = "Asia/Kolkata"
 
@@ -112,6 +114,23 @@ class Visitor:
             self.page.locator("main form").get_by_label(re.compile(rf"^{label}\b")).fill(text)
         with self.page.expect_navigation():
             self.page.get_by_role("button", name=button, exact=True).press("Enter")
+
+    def click_twice(self, button: Locator) -> tuple[str, str]:
+        """Clicks on a link so slow that the second click comes before any answer. Returns the address and body of the only request."""
+        held: list[Route] = []
+        self.page.route("**", lambda route: held.append(route) if route.request.method == "POST" else route.continue_())
+        button.scroll_into_view_if_needed()
+        box = button.bounding_box()
+        assert box is not None
+        with self.page.expect_navigation():
+            with self.page.expect_request(lambda request: request.method == "POST"):
+                self.page.mouse.click(box["x"] + 5, box["y"] + 5)
+            self.page.mouse.click(box["x"] + 5, box["y"] + 5)
+            self.page.wait_for_timeout(SECOND_CLICK_MS)
+            assert len(held) == 1, f"{self.page.url}: two clicks have sent {len(held)} requests"
+            held[0].continue_()
+        self.page.unroute("**")
+        return held[0].request.url, held[0].request.post_data or ""
 
     def sees(self, *texts: str) -> None:
         for text in texts:

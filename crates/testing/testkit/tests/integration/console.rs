@@ -3,6 +3,7 @@
 //! The ignored test `gallery` leaves pictures of the pages in `target/tmp/console`. With `UPDATE_DOCS=1`, it and the test of a scaling replace those of the manual.
 
 mod cost;
+mod logout;
 mod sign_on;
 
 use std::path::{Path, PathBuf};
@@ -131,12 +132,24 @@ fn schemas_are_added_and_compared_and_their_records_read_and_written() {
     on_one_server("console::schemas", "schemas.py");
 }
 
+#[test]
+#[ignore = "opens every page and sends every form; part of make soak"]
+fn every_form_does_what_its_preview_has_shown_once() {
+    let test = "console::forms";
+    let Some(mut script) = browser("forms.py", test) else { return };
+    let Some(server) = Server::start_with(test, &FEW_PARTITIONS) else { return };
+    script.arg(format!("--kafka={}", server.kafka()));
+    run(script, &server.command(&[]), &server_arguments(&server));
+}
+
+fn server_arguments(server: &Server) -> [String; 2] {
+    [format!("--console=http://{}", server.http()), format!("--grpc={}", server.grpc())]
+}
+
 fn on_one_server(test: &str, script: &str) {
     let Some(script) = browser(script, test) else { return };
     let Some(server) = Server::start_with(test, &FEW_PARTITIONS) else { return };
-    let arguments =
-        [format!("--console=http://{}", server.http()), format!("--grpc={}", server.grpc())];
-    run(script, &server.command(&[]), &arguments);
+    run(script, &server.command(&[]), &server_arguments(&server));
 }
 
 #[test]

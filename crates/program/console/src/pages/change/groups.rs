@@ -1,5 +1,7 @@
 //! Deletes a group, or some of its offsets.
 
+use std::collections::BTreeSet;
+
 use maud::{Markup, html};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_types::access::Operation;
@@ -8,6 +10,7 @@ use super::{Confirmation, Field, Next, Plan, filled};
 use crate::command::Command;
 use crate::html::text;
 use crate::pages::group;
+use crate::pages::preview::Basis;
 use crate::problem::Problem;
 use crate::route::Route;
 use crate::visit::Visit;
@@ -21,8 +24,10 @@ pub(super) const OFFSETS: &[Field] = &[
 
 pub(super) async fn delete(visit: &Visit) -> Result<Plan<'_>, Problem> {
     let id = visit.required("group")?;
+    let lost = committed(visit, id).await?;
     Ok(Plan {
-        effect: html! { (loss(id, committed(visit, id).await?.len())) p { "The group must have no members." } },
+        effect: html! { (loss(id, lost.len())) p { "The group must have no members." } },
+        basis: basis(&lost),
         confirmation: Confirmation::Name(id.to_owned()),
         command: Command::new("group delete").operand(id),
         done: "The group is deleted.".to_owned(),
@@ -47,6 +52,7 @@ pub(super) async fn delete_offsets(visit: &Visit) -> Result<Plan<'_>, Problem> {
     }
     Ok(Plan {
         effect: html! { (loss(id, lost.len())) p { "No member may be subscribed to " (text::name(topic)) "." } },
+        basis: basis(&lost),
         confirmation: Confirmation::Name(id.to_owned()),
         command: Command::new("group delete-offsets")
             .operand(id)
@@ -75,6 +81,10 @@ async fn committed(visit: &Visit, id: &str) -> Result<Vec<proto::PartitionLag>, 
     let mut partitions = group::lag(visit, id).await?.partitions;
     partitions.retain(|partition| partition.committed_offset.is_some());
     Ok(partitions)
+}
+
+fn basis(lost: &[proto::PartitionLag]) -> Basis {
+    Basis::of(&lost.iter().map(|it| (&it.topic, it.partition)).collect::<BTreeSet<_>>())
 }
 
 fn loss(group: &str, partition_count: usize) -> Markup {

@@ -1,16 +1,18 @@
 //! Sends a queue's dead letters back, or discards them.
 
 use std::collections::BTreeSet;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use http::StatusCode;
 use maud::{Markup, html};
 use thalweg_queue_admin::{Choice, IfMissing, Letter, Pending, Redrive};
 
 use super::Field::Given;
-use super::{CONFIRMATION_ID, Confirmation, Field, Next, Plan};
+use super::{Confirmation, Field, Next, Plan};
 use crate::command::Command;
 use crate::html::text;
 use crate::html::widgets::{self, PAGE_ROWS};
+use crate::pages::preview::{Basis, CONFIRMATION_ID};
 use crate::pages::queue::letters;
 use crate::pages::topic;
 use crate::problem::Problem;
@@ -33,6 +35,8 @@ struct Chosen {
     choice: Choice,
     count: u64,
     is_complete: bool,
+    /// Of their origins, in any order.
+    digest: u64,
     /// Of their jobs.
     topics: BTreeSet<String>,
 }
@@ -53,6 +57,7 @@ pub(super) async fn send_back(visit: &Visit) -> Result<Plan<'_>, Problem> {
                 @if !others.is_empty() { ", also " (widgets::names(others.iter().map(|it| widgets::group_link(it)))) } "."
             }
         },
+        basis: Basis::of(&chosen.digest),
         confirmation: Confirmation::Button,
         command: chosen.command("dlq redrive", group),
         done: format!("Sent back {jobs}."),
@@ -85,6 +90,7 @@ pub(super) async fn discard(visit: &Visit) -> Result<Plan<'_>, Problem> {
             p { "This discards " strong { (letters) } ". Their jobs are never done." }
             p { "They stay in the dead-letter topic until retention deletes them." }
         },
+        basis: Basis::of(&chosen.digest),
         confirmation: Confirmation::Name(group.to_owned()),
         command: chosen.command("dlq discard", group),
         done: format!("Discarded {letters}."),
@@ -105,15 +111,23 @@ fn unfinished(problem: Problem) -> Problem {
 impl Chosen {
     async fn of(visit: &Visit) -> Result<Self, Problem> {
         let (choice, mut count, mut topics) = (letters::choice(visit)?, 0, BTreeSet::new());
+        let (hasher, mut digest) = (BuildHasherDefault::<DefaultHasher>::default(), 0_u64);
         let take = |letter: Letter| {
             count += 1;
+            digest = digest.wrapping_add(hasher.hash_one(&letter.origin));
             topics.extend((topics.len() <= PAGE_ROWS).then_some(letter.origin.topic));
         };
         let is_complete = letters::scan(visit, &choice, take).await?;
         if count == 0 {
             return Err(Problem::input("no such dead letter is pending any more"));
         }
-        Ok(Self { choice: Choice { count_max: Some(count), ..choice }, count, is_complete, topics })
+        Ok(Self {
+            choice: Choice { count_max: Some(count), ..choice },
+            count,
+            is_complete,
+            digest,
+            topics,
+        })
     }
 
     /// A field for the confirmation's form, so that it never takes more letters than the preview has said.

@@ -6,6 +6,7 @@ use thalweg_proto::producer::v1::Record;
 use super::{Confirmation, Field, Next, Plan, filled};
 use crate::command::Command;
 use crate::html::text;
+use crate::pages::preview::Basis;
 use crate::pages::records::write::produce;
 use crate::problem::Problem;
 use crate::reading;
@@ -40,6 +41,7 @@ pub(super) async fn send_again(visit: &Visit) -> Result<Plan<'_>, Problem> {
             p { "The copy gets the current time as its timestamp. The equivalent command keeps \
                  the original timestamp." }
         },
+        basis: Basis::of(&visit.topic_id(&found.topic)),
         confirmation: Confirmation::Button,
         command: writing.option("--input", "json").after(reading),
         done: format!("The record is written to {to}."),

@@ -10,6 +10,7 @@ use super::Field::{Chosen, Given, Typed};
 use super::{Confirmation, Field, Next, Plan, filled};
 use crate::command::Command;
 use crate::html::text;
+use crate::pages::preview::Basis;
 use crate::pages::security;
 use crate::problem::Problem;
 use crate::route::Route;
@@ -108,13 +109,39 @@ pub(super) fn member(visit: &Visit, is_added: bool) -> Result<Plan<'_>, Problem>
     let member = rights::principal(filled(visit, "member")?).map_err(Problem::input)?;
     let (command, verb) = if is_added { ("role add", " gets") } else { ("role remove", " loses") };
     let effect = html! { p { strong { (text::name(&member)) } (verb) " the role " strong { (text::name(role)) } "." } };
-    Ok(of_security(effect, Command::new(command).operand(role).operand(&member), async move {
-        let mut request = proto::AlterRoleRequest { name: role.to_owned(), ..Default::default() };
-        if is_added { &mut request.add } else { &mut request.remove }.push(member);
-        let altered = visit.gateway.security().alter_role(request).await;
-        let result = Problem::first(altered.map_err(Problem::of_change)?.into_inner().results)?;
-        check_result(result.error, is_added || result.changed)
-    }))
+    let is_unknown = is_added && is_unknown_user(visit, &member);
+    let effect = html! {
+        (effect)
+        @if is_unknown {
+            p { strong { "No user with a password has this name." } " The role goes to whoever gets it later, or shows a token or certificate with it." }
+        }
+    };
+    let name = member.strip_prefix("User:").unwrap_or(&member).to_owned();
+    // Where people log in with tokens, most names are unknown.
+    let confirmation = if is_unknown && !visit.takes_tokens() {
+        Confirmation::Name(name)
+    } else {
+        Confirmation::Button
+    };
+    let plan =
+        of_security(effect, Command::new(command).operand(role).operand(&member), async move {
+            let mut request =
+                proto::AlterRoleRequest { name: role.to_owned(), ..Default::default() };
+            if is_added { &mut request.add } else { &mut request.remove }.push(member);
+            let altered = visit.gateway.security().alter_role(request).await;
+            let result = Problem::first(altered.map_err(Problem::of_change)?.into_inner().results)?;
+            check_result(result.error, is_added || result.changed)
+        });
+    Ok(Plan { confirmation, ..plan })
+}
+
+/// The cluster knows only the users with a password. It tells only those who may list them.
+fn is_unknown_user(visit: &Visit, principal: &str) -> bool {
+    let feed = &visit.shared.parts.feed;
+    let user =
+        principal.strip_prefix("User:").filter(|_| *visit.caller.identity.principal != *principal);
+    visit.may(Operation::Describe.on_cluster())
+        && user.is_some_and(|user| !feed.with_image(|image| image.has_user(user)))
 }
 
 pub(super) fn rule(visit: &Visit, is_added: bool) -> Result<Plan<'_>, Problem> {
@@ -230,7 +257,15 @@ fn of_security<'a>(
 ) -> Plan<'a> {
     let (done, next) =
         ("The change is in effect.".to_owned(), Next::Back(Route::Security.address()));
-    Plan { effect, confirmation: Confirmation::Button, command, done, next, apply: Box::pin(apply) }
+    Plan {
+        effect,
+        basis: Basis::none(),
+        confirmation: Confirmation::Button,
+        command,
+        done,
+        next,
+        apply: Box::pin(apply),
+    }
 }
 
 fn chosen<T: ToString, const N: usize>(

@@ -6,6 +6,7 @@ use thalweg_proto::admin::v1 as proto;
 use super::{Confirmation, Field, Next, Plan};
 use crate::command::Command;
 use crate::html::text;
+use crate::pages::preview::Basis;
 use crate::problem::Problem;
 use crate::route::Route;
 use crate::visit::Visit;
@@ -37,6 +38,7 @@ async fn abort_by_id<'a>(visit: &'a Visit, id: &'a str) -> Result<Plan<'a>, Prob
             "All that " strong { (text::name(id)) } " has written to " (text::counted(open.partitions.len(), "partition"))
             " in its open transaction is lost, and its producer is fenced."
         } },
+        basis: Basis::of(&(open.producer_id, open.producer_epoch, &open.partitions)),
         confirmation: Confirmation::Name(id.to_owned()),
         command: Command::new("txn abort").operand(id).flag("--accept-data-loss"),
         done: "The transaction is aborted.".to_owned(),
@@ -66,6 +68,7 @@ async fn abort_hanging(
             "The records of producer " (producer_id) " in " strong { (text::name(topic)) } " / " (partition) " from offset "
             (open.first_offset) " on are lost, even if it has committed in other partitions."
         } },
+        basis: Basis::of(&open.first_offset),
         confirmation: Confirmation::Name(topic.to_owned()),
         command: Command::new("txn abort")
             .option("--topic", topic)

@@ -12,11 +12,10 @@ use thalweg_proto::consumer::v1::{FoundRecord, SearchRange, SearchRequest};
 
 use super::query;
 use super::table::Table;
-use crate::live;
 use crate::pages::topic;
 use crate::problem::Problem;
-use crate::reading;
 use crate::visit::Visit;
+use crate::{live, passes, reading};
 use formats::Format;
 
 const RECORDS_PER_CALL: u32 = 10_000;
@@ -36,6 +35,9 @@ pub(crate) async fn records(visit: Visit) -> Result<Response, Problem> {
         |(visit, format, left, permit)| async move {
             if left.is_empty() {
                 return Ok(None);
+            }
+            if passes::is_logged_out(&visit) {
+                return Err(io::Error::other("the session was logged out"));
             }
             let (lines, left) =
                 part(&visit, &format, left).await.map_err(|it| io::Error::other(it.what))?;

@@ -71,7 +71,7 @@ fn form(visit: &Visit, problem: Option<&Problem>) -> Result<Page, Problem> {
     let content = html! {
         @if let Some(problem) = problem { (widgets::problem(problem)) }
         form.stacked method="post" action=(Route::Write.path()) {
-            (widgets::hidden("token", &visit.token)) (widgets::hidden("topic", topic)) (widgets::hidden("back", &back.to_string()))
+            (widgets::once(visit)) (widgets::hidden("topic", topic)) (widgets::hidden("back", &back.to_string()))
             (widgets::field(visit, "key", "Key", "none"))
             (widgets::text_area(visit, "value", "Value", 6))
             label.check {

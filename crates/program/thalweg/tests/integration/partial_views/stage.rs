@@ -229,7 +229,7 @@ impl Stage {
         cookies
     }
 
-    /// Posts the fields with the token of the page `form`, and returns the answer, whatever its status.
+    /// Posts the fields with the token of the page `form` and what its preview hands on, and returns the answer, whatever its status.
     pub(super) fn submit(
         &self,
         cookies: &str,
@@ -237,10 +237,12 @@ impl Stage {
         path: &str,
         fields: &[(&str, &str)],
     ) -> String {
-        let token =
-            form.split(r#"name="token" value=""#).nth(1).and_then(|it| it.split('"').next());
+        let hidden = ["token", "pass", "basis", "offsets"].into_iter().filter_map(|name| {
+            let (_, rest) = form.split_once(&format!(r#"name="{name}" value=""#))?;
+            Some((name, rest.split('"').next()?))
+        });
         let mut curl = self.curl(cookies, path);
-        for (name, value) in fields.iter().chain(&[("token", token.expect("a token"))]) {
+        for (name, value) in fields.iter().copied().chain(hidden) {
             curl.args(["--data-urlencode", &format!("{name}={value}")]);
         }
         finish(curl.args(["--header", "sec-fetch-site: same-origin"]), b"").expect_success()
