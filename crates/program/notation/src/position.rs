@@ -50,6 +50,7 @@ impl FromStr for StartAt {
 
 /// Parses a duration before now, or a date or time since 1970, which is in UTC unless it has an offset.
 fn time(text: &str) -> Option<Timestamp> {
+    let text = if text.eq_ignore_ascii_case("now") { "0s" } else { text };
     if let Some(ago_ms) = scaled(text.strip_prefix('-').unwrap_or(text), MS_UNITS) {
         return Some(Timestamp(
             Instant::now().as_millisecond().saturating_sub_unsigned(ago_ms).max(0),

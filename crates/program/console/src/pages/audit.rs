@@ -54,7 +54,11 @@ fn kind(visit: &Visit) -> Option<&str> {
 }
 
 async fn events(visit: &Visit) -> Result<Markup, Problem> {
-    let (mut left, wanted) = (offsets(visit).await?, visit.text("contains").trim().to_lowercase());
+    let Some(mut left) = offsets(visit).await? else {
+        let why = html! { p { "It begins with the first login, user, ACL or quota. Until then, all clients are anonymous." } };
+        return Ok(widgets::empty("This cluster keeps no audit log.", why));
+    };
+    let wanted = visit.text("contains").trim().to_lowercase();
     let is_wanted = |it: &AuditEvent| {
         let texts = [&it.principal, &it.host, &it.action, &it.name, &it.detail];
         kind(visit).is_none_or(|kind| kind == it.kind)
@@ -98,12 +102,13 @@ async fn events(visit: &Visit) -> Result<Markup, Problem> {
     })
 }
 
-async fn offsets(visit: &Visit) -> Result<Range<i64>, Problem> {
+/// `None` if there is no log.
+async fn offsets(visit: &Visit) -> Result<Option<Range<i64>>, Problem> {
     let until_ms = visit.time_ms("until")?;
     let log = match Problem::first(
         reading::bounds(&visit.gateway, AUDIT_TOPIC, 0..1, ReadUncommitted).await?,
     )? {
-        Err(problem) if problem.status == StatusCode::NOT_FOUND => return Ok(0..0),
+        Err(problem) if problem.status == StatusCode::NOT_FOUND => return Ok(None),
         log => log?,
     };
     let mut end = visit.number("before")?;
@@ -122,7 +127,7 @@ async fn offsets(visit: &Visit) -> Result<Range<i64>, Problem> {
         Problem::check(listed.error)?;
         end = listed.offset;
     }
-    Ok(log.start..end.map_or(log.end, |end| end.min(log.end)))
+    Ok(Some(log.start..end.map_or(log.end, |end| end.min(log.end))))
 }
 
 fn row(event: &AuditEvent) -> [Markup; 7] {

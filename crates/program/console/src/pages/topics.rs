@@ -42,10 +42,10 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         let links = html! { (next) (widgets::filtered(listed.filtered(), "topics")) };
         (listed.topics, links)
     } else {
-        snapshot
-            .map(|snapshot| arranged(visit, &listing, snapshot))
-            .transpose()?
-            .unwrap_or_default()
+        let arranged = snapshot.map(|snapshot| arranged(visit, &listing, snapshot));
+        let (topics, links) = arranged.transpose()?.unwrap_or_default();
+        let is_filtered = list(visit, 1, "").await?.filtered();
+        (topics, html! { (links) (widgets::filtered(is_filtered, "topics")) })
     };
     let content = html! {
         h1 { "Topics" }

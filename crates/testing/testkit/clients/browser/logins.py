@@ -49,6 +49,7 @@ def the_rules_decide(person: Visitor) -> None:
     person.check()
     person.open("/topics?sort=Size")
     expect(person.page.get_by_role("rowheader")).to_have_text(["orders"])
+    person.sees("Your permissions hide some topics")
     for path in ("/broker?broker=1", "/backups", "/backups/now", "/mirrors", "/audit", "/queue?group=payroll"):
         assert person.open(path) == 403, path
     for path in ("/topic?topic=salaries", "/topic?topic=missing", "/topic/tail?topic=salaries", "/group?group=payroll"):

@@ -175,7 +175,7 @@ fn onwards(visit: &Visit, topic: &TopicDescription, step: &Step, first: Address)
         @if let Some(likely) = query::likely_partitions(visit, topic) {
             p {
                 "The key hashes to partition " (likely.iter().map(i32::to_string).collect::<Vec<_>>().join(" or "))
-                ". It can be in another if it has a schema, if its producer chose the partition, or if partitions were added later. "
+                ". It can be in another if it has a schema, if its producer chose the partition, or if a release before 0.6.0 added partitions. "
                 a href=(first.with("everywhere", "yes")) { "Search all partitions" }
             }
         }

@@ -111,7 +111,12 @@ pub(super) fn likely_partitions(visit: &Visit, topic: &TopicDescription) -> Opti
     likely.sort_unstable();
     likely.dedup();
     let is_free = visit.text("partition").trim().is_empty() && visit.text("everywhere").is_empty();
-    (is_free && likely.len() < count as usize).then_some(likely)
+    // Older records were placed by another number of partitions.
+    let has_grown = visit.shared.parts.feed.with_image(|image| {
+        let topic = image.topic(&topic.name);
+        topic.is_some_and(|topic| topic.partitions.values().any(|it| it.added_at.is_some()))
+    });
+    (is_free && !has_grown && likely.len() < count as usize).then_some(likely)
 }
 
 /// The ranges of a search at its beginning.

@@ -66,7 +66,10 @@ fn the_workers_of_the_guide_share_their_topics() {
         let refusal =
             finish(&mut cluster.command_of(&format!("group reset {group} --to earliest")), b"")
                 .expect_failure();
-        assert!(refusal.contains("stop them first"), "{refusal}");
+        assert!(
+            ["stop it first", "stop them first"].iter().any(|it| refusal.contains(it)),
+            "{refusal}"
+        );
     }
 }
 
