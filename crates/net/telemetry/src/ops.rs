@@ -9,7 +9,8 @@
 //! | `/readyz?cluster` | the same as `/readyz`, with the conditions on the whole cluster |
 //! | any other | the routes that [`serve`] was given, then what [`OpsHandle::mount`] was given, or 404 |
 //!
-//! With [`Security`], the metrics and the reasons are only for clients that it admits.
+//! With [`Security`], the metrics and the reasons are only for clients that it admits. On any listener, [`Registry::guard_names`] decides who
+//! gets the series of topics and groups.
 
 mod security;
 
@@ -171,11 +172,14 @@ async fn metrics(
     ConnectInfo(client): ConnectInfo<Client>,
     headers: HeaderMap,
 ) -> Response {
-    if let Some(security) = &shared.security
-        && let Err(refusal) = security.admit(&client, &headers).await
-    {
-        return refusal.into_response();
-    }
+    let admitted = match &shared.security {
+        Some(security) => security.admit(&client, &headers).await,
+        None => Ok(Arc::clone(&client.connected)),
+    };
+    let caller = match admitted {
+        Ok(caller) => caller,
+        Err(refusal) => return refusal.into_response(),
+    };
     let accept: Vec<_> =
         headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok()).collect();
     let format = Format::accepted(&accept.join(","));
@@ -185,7 +189,7 @@ async fn metrics(
         (Arc::clone(&shared.encoding).lock_owned().await, Arc::clone(&shared.registry));
     let encode = move || {
         let _turn = turn;
-        registry.encode()
+        registry.encode_for(&caller)
     };
     match tokio::task::spawn_blocking(encode).await.unwrap_or(Err(std::fmt::Error)) {
         Ok(body) => (headers, format.convert(body)).into_response(),

@@ -8,6 +8,7 @@ use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_proto::mirror::v1::mirror_client::MirrorClient;
 use thalweg_proto::mirror::v1::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 use thalweg_proto::security::v1::security_client::SecurityClient;
+use thalweg_proto::security::v1::{ListUsersRequest, Mode, WhoAmIRequest};
 use thalweg_proto::stubs::Transport;
 use tonic::Status;
 
@@ -27,6 +28,8 @@ pub struct Facts {
     pub topics: Vec<proto::TopicDescription>,
     /// Whether `topics` are all that the cluster has.
     pub view: View,
+    /// Whether ACLs are enforced. `None` if they are not, and no client is known to authenticate.
+    pub acls: Option<Result<Mode, String>>,
     pub quorum: Result<proto::DescribeQuorumResponse, String>,
     pub features: Vec<proto::FeatureDescription>,
     pub storage: proto::DescribeStorageResponse,
@@ -104,6 +107,7 @@ pub async fn gather(
         cluster,
         topics,
         view: view.settled(security).await,
+        acls: acls(security).await,
         quorum: match quorum {
             Ok(quorum) => Ok(quorum.into_inner()),
             Err(status) => Err(thalweg_rpc::Error::from(status).message),
@@ -183,6 +187,21 @@ async fn mirrors(
     match tokio::time::timeout(CONTROLLER_WAIT_MAX, call).await.or(Err(SILENT_CONTROLLER))? {
         Ok(described) => Ok(described.into_inner()),
         Err(status) => Err(thalweg_rpc::Error::from(status).message),
+    }
+}
+
+async fn acls(security: &mut SecurityClient<impl Transport>) -> Option<Result<Mode, String>> {
+    let asked = async {
+        let me = security.who_am_i(WhoAmIRequest {}).await?.into_inner();
+        let is_secured = me.mode() == Mode::On
+            || me.proof != "none"
+            || !security.list_users(ListUsersRequest {}).await?.into_inner().users.is_empty();
+        Ok::<_, Status>(is_secured.then(|| me.mode()))
+    };
+    match asked.await {
+        Ok(mode) => mode.map(Ok),
+        Err(status) if status.code() == tonic::Code::Unimplemented => None,
+        Err(status) => Some(Err(thalweg_rpc::Error::from(status).message)),
     }
 }
 

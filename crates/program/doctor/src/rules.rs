@@ -9,6 +9,7 @@ mod nodes;
 mod partitions;
 mod quorum;
 mod racks;
+mod security;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -29,6 +30,7 @@ pub fn judge(facts: &Facts) -> Vec<Finding> {
     bucket::judge(facts, &mut findings);
     mirrors::judge(facts, &mut findings);
     balance::judge(facts, &mut findings);
+    security::judge(facts, &mut findings);
     findings
 }
 

@@ -27,7 +27,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use super::audit;
-use super::data_dir::{BrokerDir, Slot, free_retired_dirs, report_missing_brokers};
+use super::data_dir::{BrokerDir, Slot, free_retired_dirs, made_private, report_missing_brokers};
 use super::error::StartError;
 use super::machine::Machine;
 use super::node::{Announce, Composition};
@@ -81,6 +81,7 @@ impl Composition for Broker {
         let configs = StaticConfigs::new(loaded.broker_configs())?;
         let controllers = controllers_through(visitor, endpoints(settings))?;
         let logs = logs.or_more_needed(data_dir, controllers, &machine).await?;
+        made_private(logs.path.clone())?;
         let nodes = nodes::start(settings, SERVICE, Some(&logs.path), &machine.registry)?;
         let events = LogEvents::new();
         let dialer = rack_metrics::dialer(nodes.clone(), &settings.broker.rack, &machine.registry);

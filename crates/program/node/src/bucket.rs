@@ -1,11 +1,13 @@
 //! The bucket that the settings name.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use thalweg_bucket::{Bucket, BucketOptions, Credentials, OpenError};
 use thalweg_settings::{BucketCredentials, Service, Settings};
 use thalweg_telemetry::Registry;
 use thalweg_tiered_storage::TieredStorage;
+
+use super::private;
 
 /// Folder of a standalone node's bucket in its data directory, unless `bucket.url` names another.
 const BUCKET_DIR: &str = "bucket";
@@ -36,7 +38,11 @@ pub(super) fn open(settings: &Settings, service: Service) -> Result<Option<Bucke
         credentials,
         ..BucketOptions::new(url)
     };
-    Bucket::open(options).map(Some)
+    let bucket = Bucket::open(options)?;
+    if let Some(directory) = bucket.describe().strip_prefix("file://") {
+        private::close_unless_shared(Path::new(directory));
+    }
+    Ok(Some(bucket))
 }
 
 pub(super) fn tiered_storage(

@@ -10,15 +10,15 @@ mod needed;
 mod retired;
 mod slot;
 
-use std::fs::{DirBuilder, File};
 use std::io;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use thalweg_env::fs::Fs;
 use thalweg_metadata_feed::Feed;
 use thalweg_storage::{LogDir, OpenError, StorageMeta};
 use thalweg_types::{ClusterId, NodeId};
+
+use super::private;
 
 pub(super) use left_behind::{LeftBehind, Reservation, forget_leaving};
 pub(super) use missing::report_missing_brokers;
@@ -109,7 +109,11 @@ impl StandaloneDir {
             }
             // The first start creates the logs before the metadata, so the logs must have been lost.
             (None, true) if meta.is_none() => Err(DataDirError::LogsLost { logs, metadata }),
-            _ => Ok(Self { logs, metadata: private(metadata)?, cluster_id }),
+            _ => Ok(Self {
+                logs: made_private(logs)?,
+                metadata: made_private(metadata)?,
+                cluster_id,
+            }),
         }
     }
 
@@ -144,17 +148,13 @@ pub(super) struct BrokerDir {
 
 /// The folder of the metadata log in a controller's data directory, which is made when there is none. Waits for the disk.
 pub(super) fn of_controller(path: &Path) -> Result<PathBuf, DataDirError> {
-    private(folder_in(path, METADATA_DIR)?)
+    made_private(folder_in(path, METADATA_DIR)?)
 }
 
-/// Makes the folder for its owner only, because the metadata holds the hashes of passwords. One that exists keeps its mode: backups may
-/// depend on it.
-pub(super) fn private(folder: PathBuf) -> Result<PathBuf, DataDirError> {
-    let made = DirBuilder::new().mode(0o700).create(&folder);
-    match made.and_then(|()| File::open(folder.join(".."))?.sync_all()) {
-        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(unusable(&folder, error)),
-        _ => Ok(folder),
-    }
+/// See [`private::create`].
+pub(super) fn made_private(folder: PathBuf) -> Result<PathBuf, DataDirError> {
+    private::create(&folder).map_err(|error| unusable(&folder, error))?;
+    Ok(folder)
 }
 
 impl BrokerDir {
@@ -166,6 +166,10 @@ impl BrokerDir {
         has_stand_ins: bool,
     ) -> Result<Self, DataDirError> {
         let _turn = slot::wait_for_turn(path).await;
+        // Also those that no process will choose.
+        for directory in Slot::existing(path).chain([path.to_owned()]) {
+            private::close(&directory.join(LOGS_DIR));
+        }
         if has_stand_ins {
             left_behind::mark_if_all_stopped(path)?;
         }

@@ -7,6 +7,7 @@
 //! | `data_dir` | who owns a data directory; `data_dir::slot` for brokers that share a volume |
 //! | `stand_in` | further brokers in one container, after a start with too few |
 //! | `gateway_memory` | every share of a gateway's memory, and their sum |
+//! | `private`, `secrecy` | what other accounts of the machine, and clients without a login, must not see |
 //! | `tls` | loading and reloading certificates |
 //! | the others | the parts: a machine, listeners, logins |
 
@@ -35,8 +36,10 @@ mod machine;
 mod node;
 mod nodes;
 mod operations;
+mod private;
 pub mod process;
 mod rack_metrics;
+mod secrecy;
 pub mod signals;
 mod stand_in;
 mod standalone;

@@ -45,7 +45,7 @@ pub(super) async fn open(
     let log_dir =
         opened.map_err(io::Error::other)?.map_err(|error| DataDirError::not_opened(logs, error))?;
     // The broker's copy of the metadata holds the hashes of passwords too.
-    data_dir::private(logs.join(NOTES_DIR))?;
+    data_dir::made_private(logs.join(NOTES_DIR))?;
     for suspect in log_dir.suspects() {
         tracing::error!(
             partition = %suspect.name,

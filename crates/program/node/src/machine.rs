@@ -26,6 +26,7 @@ use tokio::sync::watch;
 use super::error::StartError;
 use super::gateway_memory::{self, Shares};
 use super::logins;
+use super::secrecy::Secrecy;
 
 /// How long a node for tests waits for the open calls of clients that a test has left behind.
 pub(super) const DEV_DRAIN_TIME_MAX: Duration = Duration::from_millis(50);
@@ -63,6 +64,7 @@ pub(super) struct Machine {
     pub(super) room: Room,
     /// Decides who may see metrics. Empty until [`Self::know_users`].
     pub(super) watchers: Arc<OnceLock<(Feed, Authorizer)>>,
+    pub(super) secrecy: Secrecy,
     /// The disk space that each log keeps for starting on a full disk.
     pub(super) ballast_bytes: u64,
     /// Only in `thalweg dev`.
@@ -96,6 +98,10 @@ impl Machine {
         let has_ballast = service != Service::Standalone || settings.standalone.ballast;
         let calls = thalweg_gateway::calls_budget(Shares::of(settings, service).calls);
         let has_gateway = matches!(service, Service::Gateway | Service::Standalone);
+        let watchers = Arc::new(OnceLock::new());
+        let secrecy = Secrecy::new(settings, service, Arc::clone(&watchers));
+        let guard = secrecy.clone();
+        registry.guard_names(move |caller| guard.shows_names_to(caller));
         Ok(Self {
             room: if has_gateway { gateway_memory::room(&calls) } else { Room::default() },
             calls,
@@ -112,7 +118,8 @@ impl Machine {
             open_files_max: raise_open_files(),
             policy: logins::policy(settings, service, &authenticator),
             authenticator,
-            watchers: Arc::default(),
+            watchers,
+            secrecy,
         })
     }
 
@@ -241,10 +248,16 @@ impl Machine {
 
     pub(super) fn check_broker(&self, broker: &Arc<Broker>) {
         // Weak, so that an answer under way does not keep the log directory open.
-        let weak = Arc::downgrade(broker);
+        let (weak, secrecy) = (Arc::downgrade(broker), self.secrecy.clone());
         self.readiness.check("log directory", move || match weak.upgrade() {
             Some(broker) => broker.log_dir_failure().map_or(Ok(()), |failure| {
-                Err(format!("failed; nothing is acknowledged until a restart: {failure}"))
+                // The path of a file can name a topic.
+                let why = if secrecy.is_secured() {
+                    "see the server log".to_owned()
+                } else {
+                    failure.to_string()
+                };
+                Err(format!("failed; nothing is acknowledged until a restart: {why}"))
             }),
             None => Err("closed".to_owned()),
         });

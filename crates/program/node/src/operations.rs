@@ -20,6 +20,7 @@ use super::error::StartError;
 use super::http_api;
 use super::machine::Machine;
 use super::node::Announce;
+use super::secrecy::Secrecy;
 
 /// How often the process checks its own readiness, in order to log changes.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
@@ -65,7 +66,7 @@ impl Operations {
             served.await.map_err(|source| StartError::Listen { what: "HTTP", address, source })?;
         let watch = tokio::spawn(essential(
             "the task that watches readiness",
-            tell_of_trouble(machine.readiness.clone()),
+            tell_of_trouble(machine.readiness.clone(), machine.secrecy.clone()),
         ));
         Ok(Self { handle, api, stopping, watch })
     }
@@ -130,9 +131,11 @@ fn may_watch_edge(caller: &Caller) -> Result<(), String> {
     }
 }
 
-/// Logs a line when the process is not ready for a while, one when other conditions fail, and one when it is ready again.
-async fn tell_of_trouble(readiness: Readiness) {
+/// Logs a line when the process is not ready for a while, one when other conditions fail, and one when it is ready again. It also logs
+/// when the process begins to serve users without ACLs.
+async fn tell_of_trouble(readiness: Readiness, secrecy: Secrecy) {
     let (mut trouble, began, mut was_ready) = (Trouble::default(), Instant::now(), false);
+    let mut lacked_acls = false;
     loop {
         sleep(LOOK_PAUSE).await;
         let failing = readiness.report().into_iter().filter_map(|(name, outcome)| {
@@ -141,6 +144,14 @@ async fn tell_of_trouble(readiness: Readiness) {
         });
         let failing: Vec<_> = failing.collect();
         was_ready |= failing.is_empty();
+        let lacks_acls = was_ready && secrecy.lacks_acls();
+        if lacks_acls && !lacked_acls {
+            tracing::warn!(
+                "ACLs are not enforced, so every user may do everything; as an admin, run \
+                 `thalweg acl mode on`"
+            );
+        }
+        lacked_acls = lacks_acls;
         // A start takes its time. If it takes too long, the first reminder is a warning.
         let is_starting = !was_ready && began.elapsed() < REMINDER_PAUSE;
         match trouble.look(Instant::now(), failing) {

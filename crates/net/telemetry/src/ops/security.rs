@@ -76,14 +76,19 @@ pub(super) struct Connections {
 }
 
 impl Security {
-    pub(super) async fn admit(&self, client: &Client, headers: &HeaderMap) -> Result<(), Refusal> {
+    pub(super) async fn admit(
+        &self,
+        client: &Client,
+        headers: &HeaderMap,
+    ) -> Result<Arc<Caller>, Refusal> {
         let (Some(session), false) = (&client.session, self.tls.is_some() && !client.is_encrypted)
         else {
             return Err(Refusal::Cleartext);
         };
         let header = headers.get(header::AUTHORIZATION).map(|value| value.as_bytes());
         let caller = session.caller(&client.connected, header).await.map_err(Refusal::Login)?;
-        (self.may_watch)(&caller).map_err(Refusal::Forbidden)
+        (self.may_watch)(&caller).map_err(Refusal::Forbidden)?;
+        Ok(caller)
     }
 
     /// Whether the client may know why the process is not ready. A probe without credentials is not a failed authentication.

@@ -5,17 +5,17 @@
 //!   ca.pem              0444  the root that clients trust, and that signs their certificates
 //!   ca.key              0400  its key; no server needs it
 //!   server.pem          0444  the certificate of all listeners for clients
-//!   server.key          0444  its key
+//!   server.key          0400  its key
 //!   client-NAME.pem     0400  a client's key and certificate
 //!   nodes.pem           0444  the roots of all roles
-//!   ROLE.pem            0444  one role's root, with its key
-//!   ROLE.next.pem       0444  its successor, while the roots are being replaced
-//!   first-user          0444  NAME:PASSWORD, for controllers
+//!   ROLE.pem            0400  one role's root, with its key
+//!   ROLE.next.pem       0400  its successor, while the roots are being replaced
+//!   first-user          0400  NAME:PASSWORD, for controllers
 //!   NAME.password       0400  that password, for its user
 //! ```
 //!
-//! The directory's mode protects the keys. The key files that servers need are readable by all, because a
-//! container mounts them as they are and runs as another user. Other files in the directory are left alone.
+//! A copy of a key is thus as private as the key. A file that is replaced keeps its mode, because its owner may have opened it to a
+//! container's user. Other files in the directory are left alone.
 
 pub(crate) mod arguments;
 mod files;
@@ -64,7 +64,7 @@ fn certificates(
     let server = issue("Thalweg", Usage::Server(hosts))?;
     let mut files = vec![
         NewFile::shared("server.pem", server.certificate),
-        NewFile::shared("server.key", server.key),
+        NewFile::private("server.key", server.key),
     ];
     for name in clients.iter().collect::<BTreeSet<_>>() {
         let client = issue(name, Usage::Client)?;

@@ -71,6 +71,7 @@ fn well() -> Facts {
             ..Default::default()
         }),
         view: View::Whole,
+        acls: None,
         features: Vec::new(),
         storage: proto::DescribeStorageResponse {
             brokers: (1..=3).map(storage).collect(),
@@ -552,4 +553,14 @@ fn hidden_topics_are_not_called_well_and_their_partitions_still_count() {
     assert_eq!(found(View::Unknown, 0, 0), [unseen, fine]);
     assert_eq!(found(View::Filtered, 1, 0), [unseen, ("offline", ERROR)]);
     assert_eq!(found(View::Filtered, 0, 1), [unseen, ("under-replicated", WARNING)]);
+}
+
+#[test]
+fn users_without_enforced_acls_are_a_warning() {
+    use thalweg_proto::security::v1::Mode;
+
+    let with = |mode| troubles(&Facts { acls: Some(Ok(mode)), ..well() });
+    assert_eq!(with(Mode::On), []);
+    assert_eq!(with(Mode::Rehearse), [(WARNING, "security")]);
+    assert_eq!(with(Mode::Off), [(WARNING, "security")]);
 }

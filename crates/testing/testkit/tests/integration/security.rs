@@ -4,6 +4,7 @@ mod administration;
 mod audit;
 mod certificates;
 mod commands;
+mod leaks;
 mod letters;
 mod logins;
 mod nodes;

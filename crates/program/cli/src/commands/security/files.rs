@@ -14,7 +14,7 @@ pub(super) struct NewFile {
 }
 
 impl NewFile {
-    /// For servers, which may run as another user.
+    /// A file without a secret.
     pub(super) fn shared(name: impl Into<String>, content: impl Into<Vec<u8>>) -> Self {
         Self { name: name.into(), mode: 0o444, content: content.into() }
     }
@@ -55,10 +55,17 @@ pub(super) fn replace(directory: &Path, files: &[NewFile]) -> Result<(), Failure
     remove(&unfinished);
     write_all(directory, files, &unfinished)?;
     for (file, source) in files.iter().zip(&unfinished) {
-        let target = directory.join(&file.name);
-        fs::rename(source, &target).map_err(at(&target))?;
+        move_over(source, &directory.join(&file.name))?;
     }
     finish(directory, "written", files)
+}
+
+/// The new file gets the mode of the old one.
+pub(super) fn move_over(source: &Path, target: &Path) -> Result<(), Failure> {
+    if let Ok(old) = fs::metadata(target) {
+        fs::set_permissions(source, old.permissions()).map_err(at(source))?;
+    }
+    fs::rename(source, target).map_err(at(target))
 }
 
 pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> Failure {

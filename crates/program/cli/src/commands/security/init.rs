@@ -24,12 +24,15 @@ pub(super) fn run(init: &Init) -> Result<(), Failure> {
     if let Some(name) = &init.first_user {
         // Digits and letters need no quoting in any client's configuration.
         let password = format!("{:032x}", OsRandom.next_u128());
-        new.push(NewFile::shared(FIRST_USER, format!("{name}:{password}\n")));
+        new.push(NewFile::private(FIRST_USER, format!("{name}:{password}\n")));
         new.push(NewFile::private(format!("{name}.password"), password + "\n"));
     }
     let directory = std::path::absolute(&init.directory).map_err(at(&init.directory))?;
     files::create(&directory, &new)?;
     eprintln!("the certificates expire in {CERTIFICATE_DAYS} days; give ca.pem to the clients");
+    if init.first_user.is_some() {
+        eprintln!("a cluster that exists already enforces ACLs only after `thalweg acl mode on`");
+    }
     Ok(Stdout.write_all(settings(&directory, init).as_bytes())?)
 }
 

@@ -78,8 +78,7 @@ fn switch(directory: &Path, roles: &[Role]) -> Result<(), Failure> {
         check(directory, *role, directory.join(next(*role)))?;
     }
     for role in roles {
-        let target = directory.join(current(*role));
-        fs::rename(directory.join(next(*role)), &target).map_err(at(&target))?;
+        files::move_over(&directory.join(next(*role)), &directory.join(current(*role)))?;
     }
     Ok(())
 }
@@ -101,7 +100,7 @@ fn made(mut listed: Vec<u8>, name: fn(Role) -> String) -> Result<Vec<NewFile>, F
     for role in Role::ALL {
         let root = root(role.name())?;
         listed.extend(labelled_root(role, &root.root().certificate).as_bytes());
-        new.push(NewFile::shared(name(role), root.root().together()));
+        new.push(NewFile::private(name(role), root.root().together()));
     }
     new.insert(0, NewFile::shared(ALL, listed));
     Ok(new)

@@ -51,6 +51,7 @@ fn look(
         asked_for_ms: 0,
         quorum: Ok(Default::default()),
         view: Default::default(),
+        acls: None,
         features: Vec::new(),
         blocking: None,
         bucket: Ok(Default::default()),

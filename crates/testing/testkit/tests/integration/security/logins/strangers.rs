@@ -1,7 +1,6 @@
 //! What a client gets before it has logged in (S1), and what the HTTP listener shows to whom.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -147,11 +146,4 @@ async fn metrics_and_reasons_need_the_right_to_describe_the_cluster() {
         (exported.len(), exported),
         (4, names(&read("docs/reference/authentication.md"), "| `thalweg_login_"))
     );
-}
-
-#[test]
-fn other_users_of_the_machine_cannot_read_the_credentials() {
-    let Some(secure) = shared("security::logins::mode") else { return };
-    let metadata = fs::metadata(secure.server.data_directory().join("metadata")).unwrap();
-    assert_eq!(metadata.permissions().mode() & 0o777, 0o700);
 }
