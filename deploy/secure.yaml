@@ -3,7 +3,8 @@
 #   make up SECURE=1
 #
 # That makes the secrets in THALWEG_SECRETS if they are missing. While they exist, it names this file in .env, where Compose finds it.
-# Each container gets only its own role's key. The edges get none: they pass TLS through.
+# It opens the nodes' keys to the containers' user, inside a folder that only you can open. Each container gets only its own role's key.
+# The edges get none: they pass TLS through.
 #
 # The nodes are in the network `nodes`, which other containers reach only through the edges. So those can neither read a node's metrics, nor
 # send a gateway a PROXY header. A service that the nodes must reach, such as an S3 server, joins that network too.

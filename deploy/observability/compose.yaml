@@ -2,7 +2,7 @@
 #
 #   THALWEG_OBSERVABILITY=1 make up
 #
-# Prometheus listens on 9090 and Grafana on 3000. Viewing the dashboard "Thalweg" needs no login.
+# Prometheus listens on 9090 and Grafana on 3000. Viewing the dashboard "Thalweg" needs no login, unless secure.yaml is added.
 # deploy/compose.yaml does not depend on this file.
 
 services:

@@ -1,4 +1,4 @@
-# The same as prometheus.yaml, with TLS and a login for the gateways. secure.yaml mounts it in that file's place.
+# The same as prometheus.yaml, with TLS and a login for the brokers and gateways. secure.yaml mounts it in that file's place.
 
 global:
   scrape_interval: 5s
@@ -12,6 +12,10 @@ scrape_configs:
       - targets: [controller-1:8080, controller-2:8080, controller-3:8080]
 
   - job_name: broker
+    scheme: https
+    # Targets are IP addresses, which the certificate does not name.
+    tls_config: { ca_file: /run/secrets/ca.pem, server_name: localhost }
+    basic_auth: { username: prometheus, password_file: /run/secrets/prometheus.password }
     dns_sd_configs:
       - { names: [broker], type: A, port: 8080, refresh_interval: 5s }
 
@@ -21,7 +25,6 @@ scrape_configs:
 
   - job_name: gateway
     scheme: https
-    # Targets are IP addresses, which the certificate does not name.
     tls_config: { ca_file: /run/secrets/ca.pem, server_name: localhost }
     basic_auth: { username: prometheus, password_file: /run/secrets/prometheus.password }
     dns_sd_configs:

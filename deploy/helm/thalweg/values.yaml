@@ -162,5 +162,6 @@ monitoring:
   prometheusRule: false
   # The labels by which your Prometheus selects these objects.
   labels: {}
-  # A Secret with `username` and `password` of a user who may describe the cluster. Secured gateways show their metrics to nobody else.
+  # A Secret with `username` and `password` of a user who may describe the cluster. Secured gateways show their metrics to nobody else,
+  # and with this value neither do brokers. Without it, brokers leave out the metrics that name a topic.
   loginSecret: ""

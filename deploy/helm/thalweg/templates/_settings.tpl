@@ -66,6 +66,9 @@
   {{- end -}}
   {{- if eq $role "gateway" -}}
     {{- $_ = set $settings "gateway.grpc.protocol" "SASL_SSL" -}}
+  {{- end -}}
+  {{- /* Without a login, a broker leaves out the series that name a topic. */ -}}
+  {{- if or (eq $role "gateway") (and (eq $role "broker") $values.monitoring.loginSecret) -}}
     {{- $_ = set $settings "operations.protocol" "SASL_SSL" -}}
   {{- end -}}
 {{- end -}}

@@ -18,7 +18,7 @@ spec:
       relabelings:
         - { action: replace, targetLabel: thalweg_cluster, replacement: {{ quote $cluster }} }
         - { action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name] }
-      {{- if and (eq $name "gateway") $.Values.security.secret }}
+      {{- if and (has $name (list "broker" "gateway")) $.Values.security.secret }}
       scheme: https
       tlsConfig:
         serverName: {{ $.Release.Name }}.{{ include "thalweg.domain" $ }}

@@ -5,6 +5,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::process::Command;
 
 use crate::client::kcat;
+use crate::cluster::get;
 use crate::containers::{Containers, docker};
 use crate::process::{Finished, finish};
 
@@ -13,8 +14,11 @@ const TEST: &str = "secured containers";
 /// # Panics
 /// When a client is missing, a user is refused, or a stranger is served.
 pub fn secure(containers: &Containers) {
+    // A cluster that exists already has its ACLs off, unlike a new one.
+    containers.up(&[]);
+    let create = ["topic", "create", "orders", "--replication-factor", "3"];
+    containers.thalweg(&create).expect_success();
     containers.up_with("THALWEG_SECURE", "1");
-    admin(containers, "topic create orders --replication-factor 3", "").expect_success();
     let password = fs::read_to_string(containers.secret("admin.password")).expect("a password");
     write_as(containers, "admin", password.trim()).expect_success();
     assert_eq!(admin(containers, "consume orders", "").expect_success(), "by admin\n");
@@ -36,6 +40,7 @@ pub fn secure(containers: &Containers) {
 
     the_gateway_sees_the_client_and_not_the_edge(containers);
     other_containers_reach_no_node(containers);
+    strangers_find_no_name(containers);
     let broker = containers.of("broker").remove(0);
     let mounted =
         docker(&["inspect", "--format", "{{range .Mounts}}{{.Destination}} {{end}}", &broker]);
@@ -50,6 +55,31 @@ pub fn secure(containers: &Containers) {
     containers.up(&[]);
     assert_eq!(admin(containers, "consume orders", "").expect_success(), "by admin\nby app\n");
     eprintln!("scaled, taken down and brought up again, still secured");
+
+    admin(containers, "acl mode off", "").expect_success();
+    let again = containers.run_script("cluster", &["up"]);
+    assert!(again.stderr.contains("NOT secured: ACLs are not enforced"), "{again:?}");
+    assert!(!again.expect_success().contains("secured"));
+}
+
+/// Every account of this machine reaches the nodes' addresses, and a container of another user may be given their volume.
+fn strangers_find_no_name(containers: &Containers) {
+    for broker in containers.of("broker") {
+        let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}:8080";
+        let address = docker(&["inspect", "--format", format, &broker]);
+        let metrics =
+            get(address.trim().parse().expect("an address"), "/metrics").expect("metrics");
+        assert!(metrics.contains("thalweg_ready") && !metrics.contains("orders"), "{metrics}");
+    }
+    let volume = format!("{}_brokers:/data:ro", containers.project());
+    for (user, is_let_in) in [("65532", true), ("1234:1234", false)] {
+        let mut list = Command::new("docker");
+        list.args(["run", "--rm", "--network=none", "--user", user, "--volume", &volume]);
+        let listed =
+            finish(list.args([containers.image(), "log", "verify", "/data/broker-1"]), b"");
+        let said = String::from_utf8_lossy(&listed.stdout) + listed.stderr.as_str();
+        assert_eq!(said.contains("Permission denied"), !is_let_in, "{user}: {said}");
+    }
 }
 
 /// A rule for the edge's own address would allow this user if the gateway took the edge for the client.

@@ -83,6 +83,18 @@ fn it_passes_the_linter_and_renders_the_same_every_time() {
 }
 
 #[test]
+fn the_nodes_that_name_topics_in_their_metrics_ask_for_the_login_of_prometheus() {
+    let login = ("THALWEG__OPERATIONS__PROTOCOL".to_owned(), "SASL_SSL".to_owned());
+    let Some(monitors) = render("monitoring", EVERYTHING) else { return };
+    let asks = |template, values| variables(&render(template, values).unwrap()).contains(&login);
+    assert!(asks("brokers", EVERYTHING) && asks("deployments", EVERYTHING));
+    assert!(!asks("controllers", EVERYTHING) && !asks("brokers", "security: { secret: keys }"));
+    let logs_in =
+        monitors.split("kind: ServiceMonitor").skip(1).map(|it| it.contains("basicAuth:"));
+    assert_eq!(Vec::from_iter(logs_in), [false, true, false, true]);
+}
+
+#[test]
 fn only_brokers_get_the_bucket_and_its_keys() {
     let settings = |rendered: &str| -> BTreeSet<String> {
         let of_bucket = |(name, value): (String, String)| {
