@@ -66,6 +66,20 @@ impl Owners {
         self.entries.contains_key(&Owned::OtherGroups)
     }
 
+    /// The hashes of the ACLs and roles' members that the source had at the last look.
+    pub fn rules(&self) -> BTreeSet<u64> {
+        let hash = |owned: &Owned| if let Owned::Rule(hash) = owned { Some(*hash) } else { None };
+        self.entries.keys().filter_map(hash).collect()
+    }
+
+    /// The changes that make [`Self::rules`] equal to `present`.
+    pub fn record_rules(&self, present: &BTreeSet<u64>) -> Vec<Ownership> {
+        let change = |hash: &u64| {
+            self.change(Owned::Rule(*hash), present.contains(hash).then_some(Owner::Source))
+        };
+        self.rules().union(present).filter_map(change).collect()
+    }
+
     /// The change that makes an entry so, unless it is so already.
     pub fn change(&self, owned: Owned, owner: Option<Owner>) -> Option<Ownership> {
         (self.get(&owned) != owner).then(|| Ownership { source: self.source.clone(), owned, owner })

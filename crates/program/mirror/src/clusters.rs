@@ -112,8 +112,13 @@ pub trait Setup: Send + Sync {
     /// Lets this cluster's registry give out ids. With `skips_ids` it leaves room for those that the source gave out last.
     async fn open_registry(&self, skips_ids: bool) -> Result<(), Error>;
 
-    /// Copies ACLs, roles and quotas, if the file asks for that now, and returns whether it has. `is_first` holds until they were copied once.
-    async fn copy_rights(&self, is_first: bool) -> Result<bool, Error>;
+    /// Copies ACLs, roles and quotas, if the file asks for that now. `is_first` holds until they were copied once. Returns `None` if it has
+    /// copied nothing, and else what the next call must get as `known`.
+    async fn copy_rights(
+        &self,
+        is_first: bool,
+        known: BTreeSet<u64>,
+    ) -> Result<Option<BTreeSet<u64>>, Error>;
 
     async fn copy_group_configs(&self, left_out: &BTreeSet<String>) -> Result<(), Error>;
 

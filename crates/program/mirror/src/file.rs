@@ -36,8 +36,11 @@ pub struct MirrorFile {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Acls {
-    /// Before the first topic. An ACL that is removed at the source for the move then stays here.
+    /// Before the first topic, and then the source's changes of ACLs and roles. A writer that is stopped there for the move may still
+    /// write here.
     #[default]
+    Changes,
+    /// Only before the first topic.
     Once,
     /// They are kept equal, as a standby needs.
     Follow,
@@ -202,7 +205,7 @@ mod tests {
         .unwrap();
         let selection = file.selection();
         assert!(selection.has_topic("payments") && !selection.has_topic("pay-test"));
-        assert!(selection.groups.matches("any") && file.acls == Acls::Once);
+        assert!(selection.groups.matches("any") && file.acls == Acls::Changes);
     }
 
     #[test]

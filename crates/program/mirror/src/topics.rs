@@ -10,6 +10,12 @@ use crate::{Clusters, Error, NewTopic, Report, Target, TopicReport};
 /// The cure for whatever needs a recorded owner.
 pub(crate) const RAISE_LEVEL: &str = "run `thalweg cluster features mirror.version=2`";
 
+/// A gateway takes no more in one call.
+const OWNERS_PER_CALL: usize = 10_000;
+
+/// Half of the cluster's limit on owners, so that a promotion finds room for its own.
+const RULES_MAX: usize = 50_000;
+
 /// Changes that are made all or none.
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
@@ -60,6 +66,22 @@ impl Changes {
 impl Clusters {
     pub(crate) async fn make(&self, survey: &Survey, changes: Changes) -> Result<(), Error> {
         changes.make(&*self.target, survey.records_owners).await
+    }
+
+    /// Copies ACLs, roles and quotas as the file asks, and records which the source has. Returns whether it has copied.
+    pub(crate) async fn copy_rights(&self, survey: &Survey, is_first: bool) -> Result<bool, Error> {
+        let Some(present) = self.setup.copy_rights(is_first, survey.owners.rules()).await? else {
+            return Ok(false);
+        };
+        if present.len() > RULES_MAX {
+            return Err(Error::refusal(format!(
+                "the source has over {RULES_MAX} ACLs and members, which is too many to follow their changes; set acls = \"once\" or \"follow\""
+            )));
+        }
+        for owners in survey.owners.record_rules(&present).chunks(OWNERS_PER_CALL) {
+            self.make(survey, Changes::of_owners(owners.to_vec())).await?;
+        }
+        Ok(true)
     }
 
     pub(crate) async fn change(

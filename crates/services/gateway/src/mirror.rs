@@ -145,7 +145,12 @@ fn in_words(image: &Image, request: &proto::AlterMirrorsRequest) -> String {
         let topic = asked.topic_id.parse().ok().and_then(|id| image.topic_by_id(id));
         topics.entry(what).or_default().extend(topic.map(|topic| topic.name.to_string()));
     }
-    for it in &request.owners {
+    // There may be thousands, and the changes of ACLs have events of their own.
+    let is_rule = |it: &proto::Ownership| it.kind() == proto::OwnedKind::Rule;
+    if request.owners.iter().any(is_rule) {
+        topics.entry("record".to_owned()).or_default().push("the source's ACLs".to_owned());
+    }
+    for it in request.owners.iter().filter(|it| !is_rule(it)) {
         let side =
             if it.owner() == proto::Owner::Here { "owned here" } else { "owned by the source" };
         let kind = spoken(it.kind().as_str_name(), "OWNED_KIND_");

@@ -147,6 +147,7 @@ pub fn ownership_to_proto(Ownership { source, owned, owner }: &Ownership) -> pro
         Owned::OtherGroups => (OwnedKind::OtherGroups, "", ""),
         Owned::Rights => (OwnedKind::Rights, "", ""),
         Owned::Registry => (OwnedKind::Registry, "", ""),
+        Owned::Rule(_) => (OwnedKind::Rule, "", ""),
     };
     proto::Ownership {
         source_cluster_id: source.clone(),
@@ -154,6 +155,7 @@ pub fn ownership_to_proto(Ownership { source, owned, owner }: &Ownership) -> pro
         topic: topic.to_owned(),
         group_id: group_id.to_owned(),
         owner: number(&OWNERS, owner),
+        rule_hash: if let Owned::Rule(hash) = owned { *hash } else { 0 },
     }
 }
 
@@ -168,6 +170,7 @@ pub fn ownership_from_proto(it: proto::Ownership) -> Result<Ownership, DecodeErr
         (OwnedKind::OtherGroups, true, true) => Owned::OtherGroups,
         (OwnedKind::Rights, true, true) => Owned::Rights,
         (OwnedKind::Registry, true, true) => Owned::Registry,
+        (OwnedKind::Rule, true, true) => Owned::Rule(it.rule_hash),
         _ => return Err(invalid("kind", format!("{}, for this topic and group_id", it.kind))),
     };
     Ok(Ownership {

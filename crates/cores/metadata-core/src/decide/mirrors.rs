@@ -7,7 +7,7 @@ use thalweg_types::{Offset, PartitionIndex, Timestamp, TopicId};
 use super::{CreateTopic, CreatedTopic, Decision, ItemResult, Policy, TopicReference};
 use crate::config::TopicConfig;
 use crate::error::{Error, MirrorRefusal};
-use crate::features::{MIRROR_LEVEL, OWNERS_LEVEL};
+use crate::features::{MIRROR_LEVEL, OWNERS_LEVEL, SOURCE_RULES_LEVEL};
 use crate::image::{Image, Topic};
 use crate::mirror::{Halt, HaltCause, Mirror, MirrorSource, MirrorState, Owned, Owner, Ownership};
 use crate::record::Record;
@@ -173,8 +173,12 @@ impl Image {
         wanted.retain(|(source, owned), owner| self.owner(source, owned) != *owner);
         let added =
             wanted.keys().filter(|(source, owned)| self.owner(source, owned).is_none()).count();
+        let has_rules = wanted.keys().any(|(_, owned)| matches!(owned, Owned::Rule(_)));
+        let level = self.feature_level(SOURCE_RULES_LEVEL.feature);
         if !wanted.is_empty() && !self.records_owners() {
             return Err(Error::LevelTooLow(OWNERS_LEVEL));
+        } else if has_rules && level < SOURCE_RULES_LEVEL.level {
+            return Err(Error::LevelTooLow(SOURCE_RULES_LEVEL));
         } else if self.owners().len() + added > OWNERS_MAX {
             return Err(Error::TooManyOwners(OWNERS_MAX));
         }

@@ -17,6 +17,9 @@ pub enum Owned {
     /// ACLs, roles and quotas. They have no entry before their first copy.
     Rights,
     Registry,
+    /// The hash of an ACL or a role's member that the source had at the copier's last look. These entries tell what the source has
+    /// changed from what was set here.
+    Rule(u64),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,14 +38,19 @@ pub struct Ownership {
 }
 
 impl Owned {
-    /// Appends the rest of its key: `length[4] source kind[1] topic 0 group`.
+    /// Appends the rest of its key: `length[4] source kind[1] topic 0 group`. A rule has its hash for a group, in hexadecimal.
     pub(crate) fn push_key(&self, source: &str, bytes: &mut Vec<u8>) {
+        let digits;
         let (kind, topic, group) = match self {
             Self::Topic(topic) => (1, topic.as_str(), ""),
             Self::Group { id, topic } => (2, topic.as_str(), id.as_str()),
             Self::OtherGroups => (3, "", ""),
             Self::Rights => (4, "", ""),
             Self::Registry => (5, "", ""),
+            Self::Rule(hash) => {
+                digits = format!("{hash:016x}");
+                (6, "", digits.as_str())
+            }
         };
         bytes.extend(u32::try_from(source.len()).unwrap_or(u32::MAX).to_be_bytes());
         bytes.extend(

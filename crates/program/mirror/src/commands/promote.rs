@@ -162,7 +162,7 @@ impl Promotion<'_> {
         }
         self.copy_schemas(&survey).await?;
         if !survey.has_own_rights() {
-            clusters.setup.copy_rights(false).await?;
+            clusters.copy_rights(&survey, false).await?;
         }
         clusters.follow_configs(&survey, &topics).await.pop().map_or(Ok(()), Err)?;
         let review = clusters.review(&survey, &topics, self.writes_back).await?;

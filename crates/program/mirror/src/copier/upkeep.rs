@@ -89,7 +89,7 @@ impl Upkeep<'_> {
         let is_first = is_files_first
             && owners.get(&Owned::Rights).is_none()
             && (is_new || owners.knows_all_groups());
-        let were_copied = clusters.setup.copy_rights(is_first).await? && is_first;
+        let were_copied = clusters.copy_rights(&survey, is_first).await? && is_first;
         let begun = [were_copied.then_some(Owned::Rights), is_new.then_some(Owned::OtherGroups)]
             .into_iter()
             .flatten();

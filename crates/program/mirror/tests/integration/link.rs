@@ -496,8 +496,12 @@ impl Setup for Link {
         self.call(|_| Ok(())).await
     }
 
-    async fn copy_rights(&self, is_first: bool) -> Result<bool, Error> {
-        self.call(|_| Ok(is_first)).await
+    async fn copy_rights(
+        &self,
+        is_first: bool,
+        _: BTreeSet<u64>,
+    ) -> Result<Option<BTreeSet<u64>>, Error> {
+        self.call(|_| Ok(is_first.then(BTreeSet::new))).await
     }
 
     async fn copy_group_configs(&self, _: &BTreeSet<String>) -> Result<(), Error> {

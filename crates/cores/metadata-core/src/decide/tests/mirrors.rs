@@ -220,3 +220,17 @@ fn at_the_level_of_the_last_release_topics_move_but_nothing_new_is_stored() {
         assert!(matches!(refused, Err(Error::LevelTooLow(_))));
     }
 }
+
+#[test]
+fn the_rules_of_a_source_are_recorded_only_when_every_node_can_read_them() {
+    let mut cluster = Cluster::of_brokers(1);
+    let owners =
+        [Ownership { source: "kafka".into(), owned: Owned::Rule(7), owner: Some(Owner::Source) }];
+    let decided = cluster.image.decide_alter_mirrors(&[], &owners, NOW).unwrap();
+    assert_eq!(decided.records.len(), 1);
+    let name = crate::THALWEG_VERSION.into();
+    cluster.commit_and_store(&[Record::FeatureSet { name, level: 5 }]);
+    let refused = cluster.image.decide_alter_mirrors(&[], &owners, NOW);
+    assert!(matches!(refused, Err(Error::LevelTooLow(_))));
+    assert!(cluster.image.check_levels(&decided.records).is_err());
+}

@@ -1,5 +1,7 @@
 //! Copies the groups' configs, ACLs, roles and quotas of a mirror's source, by the steps that `apply` takes.
 
+mod changes;
+
 use std::collections::BTreeSet;
 
 use thalweg_client::Admin;
@@ -102,8 +104,7 @@ impl Settings {
         Ok(told.collect())
     }
 
-    /// With `removes`, the ACLs, roles and quotas that the source lacks are removed. Admins and the caller's own rights always stay,
-    /// because the source's users may have no password here.
+    /// With `removes`, the ACLs, roles and quotas that the source lacks are removed.
     pub(in crate::commands) async fn copy_to(
         &self,
         server: &Server,
@@ -114,30 +115,55 @@ impl Settings {
         let present = gateway::manifest(server, &sections).await?;
         let mut steps = plan::steps(&present, &self.manifest, removes, false).unwrap_or_default();
         steps.retain(|step| sections.contains(&step.section()));
-        if steps.is_empty() {
+        take(server, &present, steps).await
+    }
+
+    /// Makes the changes of ACLs and roles that the source has made since it had the `known` ones.
+    pub(in crate::commands) async fn copy_changes_to(
+        &self,
+        server: &Server,
+        known: &BTreeSet<u64>,
+    ) -> Result<(), Failure> {
+        if self.hashes(known) == *known {
             return Ok(());
         }
-        let me = server.answer(server.security().who_am_i(WhoAmIRequest {}).await)?;
-        let roles = me.roles.iter().map(|role| format!("{ROLE}{role}"));
-        let mine: Vec<_> = roles.chain(me.groups).chain([me.principal]).collect();
-        steps.retain(|step| match step {
-            Step::RemoveRule(rule) => !mine.contains(&rule.principal),
-            Step::RemoveMember(it) => !mine.contains(&it.member) && it.role != ADMIN_ROLE,
-            _ => true,
-        });
-        let check::Verdict { refused, forbidden, .. } =
-            check::plan(server, &present, &mut steps, false).await?;
-        if let Some((step, failure)) = forbidden.into_iter().next().or(refused) {
-            return Err(Failure::Incomplete(format!("{step}: {failure}")));
-        }
-        for step in &steps {
-            steps::take(server, step, false)
-                .await
-                .map_err(|cause| Failure::Incomplete(format!("{step}: {cause}")))?;
-            tracing::info!(%step, "copied from the source");
-        }
-        Ok(())
+        let present = gateway::manifest(server, &self.sections).await?;
+        let mut steps = plan::steps(&present, &self.manifest, true, false).unwrap_or_default();
+        steps.retain(|step| self.sections.contains(&step.section()));
+        take(server, &present, changes::among(steps, known)).await
     }
+
+    /// What is known of the source's ACLs and roles after this look.
+    pub(in crate::commands) fn hashes(&self, known: &BTreeSet<u64>) -> BTreeSet<u64> {
+        changes::hashes(&self.manifest, &self.sections, known)
+    }
+}
+
+/// Admins and the caller's own rights always stay, because the source's users may have no password here.
+async fn take(server: &Server, present: &Manifest, mut steps: Vec<Step>) -> Result<(), Failure> {
+    if steps.is_empty() {
+        return Ok(());
+    }
+    let me = server.answer(server.security().who_am_i(WhoAmIRequest {}).await)?;
+    let roles = me.roles.iter().map(|role| format!("{ROLE}{role}"));
+    let mine: Vec<_> = roles.chain(me.groups).chain([me.principal]).collect();
+    steps.retain(|step| match step {
+        Step::RemoveRule(rule) => !mine.contains(&rule.principal),
+        Step::RemoveMember(it) => !mine.contains(&it.member) && it.role != ADMIN_ROLE,
+        _ => true,
+    });
+    let check::Verdict { refused, forbidden, .. } =
+        check::plan(server, present, &mut steps, false).await?;
+    if let Some((step, failure)) = forbidden.into_iter().next().or(refused) {
+        return Err(Failure::Incomplete(format!("{step}: {failure}")));
+    }
+    for step in &steps {
+        steps::take(server, step, false)
+            .await
+            .map_err(|cause| Failure::Incomplete(format!("{step}: {cause}")))?;
+        tracing::info!(%step, "copied from the source");
+    }
+    Ok(())
 }
 
 /// An ACL that denies only some hosts, or a role, may leave the principal a way in, so it is still named.

@@ -6,10 +6,12 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use thalweg_client::Admin;
+use thalweg_metadata_core::SOURCE_RULES_LEVEL;
 use thalweg_mirror::file::{Acls, MirrorFile};
 use thalweg_mirror::{Error, Kafka, Plan};
 use thalweg_mirror_core::Patterns;
 use thalweg_mirror_core::survey::Registry;
+use thalweg_proto::admin::v1::DescribeFeaturesRequest;
 use thalweg_proto::registry::v1::{DescribeSettingsRequest, ReserveIdsRequest};
 use thalweg_registry_core::Mode;
 use thalweg_types::{ErrorCode, TopicName};
@@ -81,13 +83,41 @@ impl Setup {
         Ok((source.admin().await?, grpc.as_ref()))
     }
 
-    async fn copy(&self, settings: Settings, removes: bool) -> Result<(), Failure> {
+    async fn copy(&self, settings: &Settings, removes: bool) -> Result<(), Failure> {
         for reason in settings.left_out.iter().filter(|it| self.logged.lock().insert((*it).clone()))
         {
             tracing::warn!(reason, "left out");
         }
         settings.copy_to(&self.server, removes).await?;
-        settings.refusal.map_or(Ok(()), |why| Err(Failure::Incomplete(why)))
+        whole(settings)
+    }
+
+    /// As [`thalweg_mirror::Setup::copy_rights`].
+    async fn copy_or_follow(
+        &self,
+        is_first: bool,
+        known: BTreeSet<u64>,
+    ) -> Result<Option<BTreeSet<u64>>, Failure> {
+        let follows_changes = self.acls == Acls::Changes && self.records_rules().await?;
+        if !(is_first || follows_changes || self.acls == Acls::Follow) {
+            return Ok(None);
+        }
+        let rights = self.rights().await?;
+        if follows_changes && !is_first {
+            rights.copy_changes_to(&self.server, &known).await?;
+            whole(&rights)?;
+        } else {
+            self.copy(&rights, self.acls == Acls::Follow).await?;
+        }
+        Ok(Some(if follows_changes { rights.hashes(&known) } else { known }))
+    }
+
+    async fn records_rules(&self) -> Result<bool, Failure> {
+        let described = self.server.admin().describe_features(DescribeFeaturesRequest {}).await;
+        let (features, needed) = (self.server.answer(described)?.features, SOURCE_RULES_LEVEL);
+        Ok(features
+            .iter()
+            .any(|it| it.name == needed.feature && it.level >= i32::from(needed.level)))
     }
 
     async fn review(&self, topics: &[TopicName], compares: bool) -> Result<Vec<String>, Failure> {
@@ -106,11 +136,11 @@ impl Setup {
                 "ACLs, roles and quotas stop following the source with this promotion, for all topics"
                     .to_owned(),
             ),
-            Acls::Once if compares => match rights.differences(&self.server).await {
+            Acls::Changes | Acls::Once if compares => match rights.differences(&self.server).await {
                 Ok(all) if all.is_empty() => {}
                 Ok(all) => {
                     found.push(format!(
-                        "ACLs, roles and quotas were copied only once, and the two sides now have {}, which this command leaves:",
+                        "the ACLs, roles and quotas of the two sides have {}, and belong to this cluster after this promotion:",
                         output::counted(all.len(), "difference")
                     ));
                     let more = all.len().saturating_sub(DIFFERENCES_SHOWN_MAX);
@@ -243,12 +273,15 @@ impl thalweg_mirror::Setup for Setup {
         open.await.map_err(|failure| error_of(failure).of("cannot open the schema registry"))
     }
 
-    async fn copy_rights(&self, is_first: bool) -> Result<bool, Error> {
-        if self.acls == Acls::None || (self.acls == Acls::Once && !is_first) {
-            return Ok(false);
+    async fn copy_rights(
+        &self,
+        is_first: bool,
+        known: BTreeSet<u64>,
+    ) -> Result<Option<BTreeSet<u64>>, Error> {
+        if self.acls == Acls::None {
+            return Ok(None);
         }
-        let copy = async { self.copy(self.rights().await?, self.acls == Acls::Follow).await };
-        limited(IMPORT_TIME_MAX, copy).await.map(|()| true).map_err(|error| {
+        limited(IMPORT_TIME_MAX, self.copy_or_follow(is_first, known)).await.map_err(|error| {
             let cure = match error.code {
                 Some(ErrorCode::ClusterAuthorizationFailed) => {
                     "allow Describe and DescribeConfigs on the source's cluster, or set"
@@ -260,11 +293,15 @@ impl thalweg_mirror::Setup for Setup {
     }
 
     async fn copy_group_configs(&self, left_out: &BTreeSet<String>) -> Result<(), Error> {
-        let copy = async { self.copy(self.group_configs(left_out).await?, false).await };
+        let copy = async { self.copy(&self.group_configs(left_out).await?, false).await };
         limited(IMPORT_TIME_MAX, copy)
             .await
             .map_err(|error| error.of("cannot copy the configs of groups"))
     }
+}
+
+fn whole(settings: &Settings) -> Result<(), Failure> {
+    settings.refusal.clone().map_or(Ok(()), |why| Err(Failure::Incomplete(why)))
 }
 
 async fn limited<T>(

@@ -88,7 +88,7 @@ fn owned_here(owners: &[Ownership], topics: &[MirrorTopic]) -> Vec<String> {
                 .then(|| format!("deleted topic {}", it.topic)),
             OwnedKind::Rights => Some("ACLs".to_owned()),
             OwnedKind::Registry => Some("schemas".to_owned()),
-            OwnedKind::OtherGroups | OwnedKind::Unspecified => None,
+            OwnedKind::OtherGroups | OwnedKind::Rule | OwnedKind::Unspecified => None,
         });
     BTreeSet::from_iter(named).into_iter().collect()
 }

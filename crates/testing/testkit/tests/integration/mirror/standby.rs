@@ -235,3 +235,44 @@ fn a_promotion_names_who_may_still_write_and_how_the_acls_differ() {
     assert!(!done.stderr.contains("stop following"), "{}", done.stderr);
     done.expect_success();
 }
+
+#[test]
+fn by_default_a_reader_that_the_source_turns_away_is_turned_away_here_too() {
+    let test = "mirror: revoked ACLs";
+    let (Some(east), Some(west)) = (Site::start(test), Site::start(test)) else { return };
+    let Some(terminal) = Terminal::open(test, [("east", &east), ("west", &west)]) else { return };
+    let path = terminal.0.directory().join("from-east.toml");
+    fs::write(&path, fs::read_to_string(&path).unwrap().replace("acls = \"follow\"", "")).unwrap();
+    east.ok("acl allow mirror read,describe-configs --topic *");
+    east.ok("acl allow mirror describe,describe-configs --group * --cluster");
+    for principal in ["departed", "late", "Role:staff"] {
+        east.ok(&format!("acl allow {principal} read --topic orders"));
+    }
+    east.ok("acl allow app write --topic orders");
+    east.ok("role add staff former");
+    ["orders", "payments"].iter().for_each(|topic| produce(&east, topic, 0..1));
+    let start = || Watched::start(&mut west.command_of(&format!("mirror run {}", path.display())));
+    let may = |who: &str, operation: &str| {
+        let line = format!("acl explain {who} {operation} --topic orders");
+        finish(&mut west.command_of(&line), b"").status.success()
+    };
+    let copier = start();
+    wait_copied(&west, "orders", 1);
+    assert!(may("departed", "read") && may("former", "read"));
+
+    // The next copier knows only what the cluster has recorded.
+    drop(copier);
+    west.ok("acl allow trial read --topic orders");
+    east.ok("acl remove departed read --topic orders");
+    east.ok("role remove staff former");
+    east.ok("acl remove app write --topic orders");
+    let _copier = start();
+    wait_until("the source's changes have arrived", || !may("former", "read"));
+    assert!(!may("departed", "read"));
+    assert!(may("trial", "read") && may("app", "write") && may("late", "read"));
+
+    // A promotion takes a last look.
+    east.ok("acl remove late read --topic orders");
+    west.ok(&format!("mirror promote {} --all --producers-stopped", path.display()));
+    assert!(!may("late", "read") && may("app", "write"));
+}
