@@ -6,16 +6,20 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use parking_lot::Mutex;
 use thalweg_share_core::{ShareConfig, ShareError, SharePartition, SharePartitionStatus};
-use thalweg_types::{ErrorCode, GroupId, TopicIdPartition};
+use thalweg_types::{ErrorCode, GroupId, Offset, TopicIdPartition};
+use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout_at};
 
-use super::loaded::{State, first_position};
+use super::loaded::{State, first_position, starts};
 use super::{IfMissing, ManagerInner};
 
 /// The caller waits five seconds. The next call goes on where this one has stopped.
 const TIME_MAX: Duration = Duration::from_secs(3);
 const IN_FLIGHT_MAX: usize = 8;
 const READ_BYTES_MAX: usize = 1 << 20;
+
+/// The coordinator's positions, once a look has needed them.
+type Starts = OnceCell<Vec<(TopicIdPartition, Offset)>>;
 
 /// Returns the status of those partitions in which the group has no position yet. The others are left loaded, as far as the time allows.
 pub(super) async fn examine(
@@ -24,10 +28,12 @@ pub(super) async fn examine(
     partitions: &[TopicIdPartition],
 ) -> Vec<(TopicIdPartition, SharePartitionStatus)> {
     let (config, deadline) = (&manager.host.config(group), Instant::now() + TIME_MAX);
+    let known = &Starts::new();
     let looks: Vec<_> = partitions
         .iter()
         .map(|&at| async move {
-            let status = timeout_at(deadline, Box::pin(look(manager, group, at, config))).await;
+            let status =
+                timeout_at(deadline, Box::pin(look(manager, group, at, config, known))).await;
             Some((at, status.ok()?.ok()??))
         })
         .collect();
@@ -40,6 +46,7 @@ async fn look(
     group: &GroupId,
     at: TopicIdPartition,
     config: &ShareConfig,
+    known: &Starts,
 ) -> Result<Option<SharePartitionStatus>, ShareError> {
     // Only a store reveals that the group was reset. It then unloads the share-partition.
     if let Some(loaded) = manager.loaded(group, at, config) {
@@ -53,8 +60,14 @@ async fn look(
         // A look must not give the group a position.
         Err(missing) if missing.code == ErrorCode::GroupIdNotFound => {
             let view = manager.host.view(at, config.isolation)?;
-            let (start, now) =
-                (first_position(manager, at, &view, config).await?, manager.host.now());
+            // An added partition starts at its first record, whatever the configs say.
+            let known = known.get_or_try_init(|| starts(manager, group)).await?;
+            let added = known.iter().find(|it| it.0 == at).map(|it| it.1);
+            let start = match added {
+                Some(start) => start,
+                None => first_position(manager, at, &view, config).await?,
+            };
+            let now = manager.host.now();
             let state = Mutex::<State>::default();
             state.lock().share_partition =
                 SharePartition::load(start, Vec::new(), None, config, now);
