@@ -10,6 +10,7 @@ mod describe;
 mod erasure;
 mod features;
 mod groups;
+mod growth;
 mod losses;
 mod maintenance;
 mod members;
@@ -29,6 +30,8 @@ use thalweg_proto::admin::v1 as proto;
 use crate::shared::Shared;
 
 pub(crate) use backups::audited;
+pub(crate) use changes::create_topics;
+pub(crate) use configs::alter as alter_configs;
 pub(crate) use describe::count_partitions;
 
 /// Topics in one call.

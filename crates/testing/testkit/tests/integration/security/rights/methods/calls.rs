@@ -79,7 +79,9 @@ pub(super) fn furnishing() -> Vec<Call> {
     let commits = [commit(GROUP, TOPIC), commit(GROUP, SECRET), commit(SECRET, TOPIC)];
     let commits = commits.map(|request| call("Consumer", "Commit", &[], &request));
     let inits = [ID, SECRET].map(|id| call("Producer", "InitProducer", &[], &init(id)));
-    commits.into_iter().chain(inits).collect()
+    // The first worker of a queue needs further rights.
+    let take = with!(queue::TakeRequest { group_id: "queue".into(), topics: vec![TOPIC.into()] });
+    commits.into_iter().chain(inits).chain([call("Queue", "Take", &[], &take)]).collect()
 }
 
 /// Each with a word that its response has for a user who may see some of it.
@@ -240,7 +242,7 @@ fn topics() -> Vec<Call> {
         admin(
             "CreatePartitions",
             &alter,
-            &admin::CreatePartitionsRequest { topics: grown, validate_only: true },
+            &with!(admin::CreatePartitionsRequest { topics: grown, validate_only: true }),
         ),
         admin("CompactTopic", &alter, &maintain),
         admin("ScrubTopic", &alter, &maintain),
