@@ -323,7 +323,9 @@ impl<T: Transport + Clone + Sync> Target for Gateway<T> {
             partition_count,
             assignments: Vec::new(),
         }];
-        let request = admin::CreatePartitionsRequest { topics, validate_only: false };
+        // A mirror follows the other side, where the keys have moved already.
+        let request =
+            admin::CreatePartitionsRequest { topics, validate_only: false, accept_data_loss: true };
         let grown = self.call(self.admin().create_partitions(request)).await?;
         grown.topics.into_iter().try_for_each(|topic| refusal(topic.error))
     }
