@@ -213,7 +213,7 @@ def back_up_delete_and_restore(person: Visitor) -> None:
     person.run(person.command())
     person.follow("Take a backup")
     person.submit("Confirm", {})
-    person.notice("The backup is complete.")
+    person.notice("The backup is complete")
     expect(person.row("Backups", "complete").first).to_be_visible()
     person.check()
     person.open("/topic?topic=orders")
