@@ -1,8 +1,8 @@
 //! The program as a shell runs it.
 
 mod changed_logs;
-mod client_commands;
 mod claims;
+mod client_commands;
 mod closed_pipes;
 mod cluster_command;
 mod compact_command;
