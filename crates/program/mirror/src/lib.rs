@@ -46,3 +46,4 @@ pub use gateway::Gateway;
 pub use kafka::Kafka;
 pub use patience::Patience;
 pub use source_writer::{SourceWriter, SourceWrites};
+pub use topics::RULES_MAX;

@@ -13,8 +13,8 @@ pub(crate) const RAISE_LEVEL: &str = "run `thalweg cluster features mirror.versi
 /// A gateway takes no more in one call.
 const OWNERS_PER_CALL: usize = 10_000;
 
-/// Half of the cluster's limit on owners, so that a promotion finds room for its own.
-const RULES_MAX: usize = 50_000;
+/// The ACLs and members whose changes can be followed. Half of the cluster's limit on owners, so that a promotion finds room for its own.
+pub const RULES_MAX: usize = 50_000;
 
 /// Changes that are made all or none.
 #[derive(Debug, Default)]

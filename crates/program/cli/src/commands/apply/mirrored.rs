@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use thalweg_client::Admin;
 use thalweg_metadata_core::access::{ADMIN_ROLE, EVERYONE, Pattern, Permission, Rule, WILDCARD};
+use thalweg_mirror::RULES_MAX;
 use thalweg_proto::security::v1::WhoAmIRequest;
 use thalweg_types::TopicName;
 use thalweg_types::access::{Operation, ResourceType};
@@ -124,13 +125,15 @@ impl Settings {
         server: &Server,
         known: &BTreeSet<u64>,
     ) -> Result<(), Failure> {
-        if self.hashes(known) == *known {
+        let hashes = self.hashes(known);
+        if hashes == *known {
             return Ok(());
         }
+        let is_recorded = self.refusal.is_none() && hashes.len() <= RULES_MAX;
         let present = gateway::manifest(server, &self.sections).await?;
         let mut steps = plan::steps(&present, &self.manifest, true, false).unwrap_or_default();
         steps.retain(|step| self.sections.contains(&step.section()));
-        take(server, &present, changes::among(steps, known)).await
+        take(server, &present, changes::among(steps, known, is_recorded)).await
     }
 
     /// What is known of the source's ACLs and roles after this look.

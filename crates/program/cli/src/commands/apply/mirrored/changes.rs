@@ -35,16 +35,20 @@ pub(super) fn hashes(
 
 /// Of the steps that would make both sides equal, keeps those that the source has taken since it had the `known` hashes.
 ///
-/// Operators take Write away at the source to move the producers here. So no step does that, and Write remains of All.
-pub(super) fn among(steps: Vec<Step>, known: &BTreeSet<u64>) -> Vec<Step> {
+/// Operators remove Write at the source to move the producers here. So no step does that, and Write remains of All.
+///
+/// A right is granted only if this look `is_recorded`, because its later removal would not follow otherwise.
+pub(super) fn among(steps: Vec<Step>, known: &BTreeSet<u64>, is_recorded: bool) -> Vec<Step> {
     let is_new = |hash: u64| known.contains(&(hash & 1)) && !known.contains(&hash);
     let mut kept = Vec::new();
     for step in steps {
         let is_the_sources = match &step {
-            Step::AddRule(rule) => is_new(of_rule(rule)),
+            Step::AddRule(rule) => {
+                is_new(of_rule(rule)) && (is_recorded || rule.permission == Permission::Deny)
+            }
             Step::RemoveRule(rule) => known.contains(&of_rule(rule)),
             // Only an admin may add one, and that refusal would hold up the other steps.
-            Step::AddMember(it) => is_new(of_member(it)) && it.role != ADMIN_ROLE,
+            Step::AddMember(it) => is_recorded && is_new(of_member(it)) && it.role != ADMIN_ROLE,
             Step::RemoveMember(it) => known.contains(&of_member(it)),
             _ => false,
         };
@@ -65,12 +69,8 @@ pub(super) fn among(steps: Vec<Step>, known: &BTreeSet<u64>) -> Vec<Step> {
 }
 
 fn only_stops_writing(step: &Step) -> bool {
-    let (rule, stopping) = match step {
-        Step::AddRule(rule) => (rule, Permission::Deny),
-        Step::RemoveRule(rule) => (rule, Permission::Allow),
-        _ => return false,
-    };
-    rule.permission == stopping
+    let Step::RemoveRule(rule) = step else { return false };
+    rule.permission == Permission::Allow
         && matches!(rule.operation, Operation::Write | Operation::IdempotentWrite)
 }
 
@@ -137,7 +137,7 @@ mod tests {
     /// What happens `here` when the source has gone from `before` to `now`.
     fn followed(before: Option<&Manifest>, now: &Manifest, here: &Manifest) -> Vec<Step> {
         let known = before.map(|it| hashes(it, &BOTH, &BTreeSet::new())).unwrap_or_default();
-        among(plan::steps(here, now, true, false).unwrap(), &known)
+        among(plan::steps(here, now, true, false).unwrap(), &known, true)
     }
 
     #[test]
@@ -159,11 +159,26 @@ mod tests {
     }
 
     #[test]
-    fn a_producer_that_is_stopped_at_the_source_may_still_write_here() {
+    fn a_producer_that_is_stopped_at_the_source_may_still_write_here_unless_it_is_denied() {
         let before = side(&[allow("app", Write), allow("wide", All)], &[]);
-        let now = side(&[deny("app", Write)], &[]);
-        let expected = [Step::AddRule(allow("wide", Write)), Step::RemoveRule(allow("wide", All))];
+        let now = side(&[deny("bad", Write)], &[]);
+        let expected = [
+            Step::AddRule(deny("bad", Write)),
+            Step::AddRule(allow("wide", Write)),
+            Step::RemoveRule(allow("wide", All)),
+        ];
         assert_eq!(followed(Some(&before), &now, &before), expected);
+    }
+
+    #[test]
+    fn a_look_that_is_not_recorded_only_takes_rights_away() {
+        let before = side(&[allow("gone", Read)], &[]);
+        let now = side(&[allow("new", Read), deny("bad", Read)], &[staff("new")]);
+        let steps = plan::steps(&before, &now, true, false).unwrap();
+        assert_eq!(
+            among(steps, &hashes(&before, &BOTH, &BTreeSet::new()), false),
+            [Step::AddRule(deny("bad", Read)), Step::RemoveRule(allow("gone", Read))]
+        );
     }
 
     #[test]
