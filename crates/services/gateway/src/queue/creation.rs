@@ -37,7 +37,7 @@ pub(super) async fn create_if_missing(
     topics: &[TopicName],
 ) -> Result<(), Error> {
     let missing = shared.feed.with_image(|image| Missing::of(image, group));
-    let is_whole = missing.configs.is_empty() && missing.letters.is_none();
+    let is_whole = missing.is_nothing();
     if !is_whole {
         shared.whole_queues.lock().remove(group);
     } else if shared.whole_queues.lock().contains(group) {
@@ -54,7 +54,12 @@ pub(super) async fn create_if_missing(
     // Whatever became of the metadata, no record was acquired.
     creating.await.map_err(Error::not_applied)?;
     if is_whole {
-        shared.whole_queues.lock().insert(group.clone());
+        let (image, mut known) = (call.image(), shared.whole_queues.lock());
+        // Deleted queues are forgotten before the set grows.
+        if known.len() == known.capacity() {
+            known.retain(|group| Missing::of(&image, group).is_nothing());
+        }
+        known.insert(group.clone());
     }
     Ok(())
 }
@@ -71,6 +76,10 @@ impl Missing {
         let letters = letters.filter(|topic| !topic.is_empty());
         configs.retain(|(name, _)| *name != COPIES_CONFIG || letters.is_some());
         Self { configs, letters: letters.filter(|topic| !takes_letters(image, topic)) }
+    }
+
+    fn is_nothing(&self) -> bool {
+        self.configs.is_empty() && self.letters.is_none()
     }
 }
 
