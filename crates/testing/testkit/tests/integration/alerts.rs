@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
 
 use serde_json::json;
-use thalweg_testkit::cluster::get;
 use thalweg_testkit::documents::{read, repository};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::secure::{Files, Issuer};
@@ -96,7 +96,7 @@ fn a_standalone_server_exports_what_the_cases_feed_and_fires_nothing() {
     let settings = settings(&files);
     let settings: Vec<_> = settings.iter().map(|(key, value)| (*key, value.as_str())).collect();
     let Some(server) = Server::start_with(test, &settings) else { return };
-    let scrape = || [("standalone", get(server.http(), "/metrics").expect("it answers"))].into();
+    let scrape = || [("standalone", metrics_of(server.http(), &files))].into();
     let Some(grpcurl) = Grpcurl::find(server.grpc(), test) else { return };
     let scrapes = scrape_in_use(&server, &grpcurl, scrape);
     assert_cases_are_real(&scrapes);
@@ -119,22 +119,32 @@ fn a_cluster_exports_what_the_cases_feed_and_fires_nothing() {
         ("coordinator", Party::Coordinator(1)),
         ("gateway", Party::Gateway(1)),
     ];
-    let scrape = || jobs.map(|(job, party)| (job, cluster.metrics(party))).into();
+    let scrape = || jobs.map(|(job, party)| (job, metrics_of(cluster.http(party), &files))).into();
     let Some(grpcurl) = Grpcurl::find(cluster.grpc(1), test) else { return };
     let scrapes = scrape_in_use(&cluster, &grpcurl, scrape);
     assert_cases_are_real(&scrapes);
     assert_nothing_fires(promtool, &scrapes);
 }
 
-/// TLS and tokens for Kafka clients, which bring metrics of their own. The commands of the test need no login.
+/// TLS and tokens for Kafka clients and the scraper, which bring metrics of their own. The commands of the test need no login.
 fn settings(files: &Files) -> Vec<(&'static str, String)> {
     let mut settings = files.settings();
     settings.retain(|(key, _)| !["gateway.grpc.protocol", "security.first_user"].contains(key));
+    settings.push(("operations.protocol", "SASL_SSL".to_owned()));
     settings.push(("gateway.group_lag_interval_ms", "200".to_owned()));
     settings.push(("bucket.url", files.path("bucket")));
     settings.push(("sasl.token.keys", files.write("keys.json", &Issuer(1).keys())));
     settings.extend(Issuer::SETTINGS.map(|(key, value)| (key, value.to_owned())));
     settings
+}
+
+/// A secured server names its topics and groups only after a login.
+fn metrics_of(address: SocketAddr, files: &Files) -> String {
+    let token = Issuer(1).token("prometheus", &json!({}));
+    let mut curl = Command::new("curl");
+    curl.args(["-fsS", "--noproxy", "*", "--cacert", &files.path("ca.pem")]);
+    curl.args(["--oauth2-bearer", &token, &format!("https://{address}/metrics")]);
+    finish(&mut curl, b"").expect_success()
 }
 
 /// Scrapes once the series of a group, a compacted topic, a backup and a mirror topic are there.
