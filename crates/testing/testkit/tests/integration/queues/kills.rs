@@ -14,6 +14,7 @@ use thalweg_rpc::Error;
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{Cluster, Dice, Operator as _, Shape, wait_until};
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
 use super::{TAKES_LETTERS, configure, lag, produce};
@@ -69,8 +70,10 @@ fn run(test: &str, size: &Size) {
 
     let (witness, runtime) =
         (Witness::default(), tokio::runtime::Runtime::new().expect("a runtime"));
+    let mut workers = JoinSet::new();
     for seed in 0..size.workers {
-        runtime.spawn(work(cluster.grpc(1 + seed as usize % 2), Dice::new(seed), witness.clone()));
+        let worker = work(cluster.grpc(1 + seed as usize % 2), Dice::new(seed), witness.clone());
+        workers.spawn_on(worker, runtime.handle());
     }
     let victims = (0..size.rounds).flat_map(|round| {
         [Party::Broker(1 + round % 3), Party::Coordinator(1), Party::Gateway(1 + round % 2)]
@@ -90,7 +93,7 @@ fn run(test: &str, size: &Size) {
     }
     witness.wait_for(size.records * 9 / 10);
     wait_until("every record is finished", || lag(&cluster, "workers") == Some(0));
-    drop(runtime);
+    runtime.block_on(workers.shutdown());
 
     let seen = witness.seen();
     assert!(seen.lasting_errors.is_empty(), "{:?}", seen.lasting_errors);

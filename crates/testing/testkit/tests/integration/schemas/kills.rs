@@ -11,6 +11,7 @@ use thalweg_proto::registry::v1::registry_client::RegistryClient;
 use thalweg_rpc::Error;
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{Cluster, Dice, Operator as _, Shape, cluster, wait_until};
+use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
 use super::{add, avro, run};
@@ -45,9 +46,10 @@ fn through_kills(test: &str, rounds: usize) {
     };
     let (seen, runtime) =
         (Arc::new(Seen::default()), tokio::runtime::Runtime::new().expect("a runtime"));
+    let mut workers = JoinSet::new();
     for worker in 0..6 {
         let [own, other] = [worker, worker + 1].map(|it| client(cluster.grpc(1 + it % 3)));
-        runtime.spawn(work(own, other, worker, Arc::clone(&seen)));
+        workers.spawn_on(work(own, other, worker, Arc::clone(&seen)), runtime.handle());
     }
     let advance = || {
         let goal = seen.count.load(Ordering::Relaxed) + 60;
@@ -66,7 +68,8 @@ fn through_kills(test: &str, rounds: usize) {
             cluster.ok("topic compact __schemas");
         }
     }
-    drop(runtime);
+    // A runtime that stops may drop a channel first, and a worker would take that for a fault.
+    runtime.block_on(workers.shutdown());
     assert_eq!(*seen.faults.lock().expect("no worker has panicked"), [""; 0]);
     assert!(
         (cluster.json("consume __schemas").len() as i64) < cluster.end_offset("__schemas", 0),
@@ -145,7 +148,7 @@ async fn work(
         match register(&mut clients, subject, field, &seen).await.map_err(Error::from) {
             Ok(()) => drop(seen.count.fetch_add(1, Ordering::Relaxed)),
             Err(error) if error.retriable => tokio::time::sleep(Duration::from_millis(50)).await,
-            Err(error) => seen.fault(error.to_string()),
+            Err(error) => return seen.fault(error.to_string()),
         }
     }
 }
