@@ -49,6 +49,8 @@ fn a_server_that_was_open_hides_its_records_and_names_and_says_when_acls_are_off
     assert!(server.terminate().success());
     let data = server.data_directory();
     assert_eq!(open_files(&data), [""; 0]);
+    let mode = |folder| fs::metadata(data.join(folder)).unwrap().mode() & 0o777;
+    assert_eq!(["logs", "metadata"].map(mode), [0o700; 2]);
 
     // As an earlier release, and an operator's `mkdir`, have left them.
     fs::create_dir_all(data.join("bucket")).unwrap();
@@ -60,7 +62,7 @@ fn a_server_that_was_open_hides_its_records_and_names_and_says_when_acls_are_off
     }
     server.restart();
     assert_eq!(open_files(&data), [""; 0]);
-    assert_eq!(fs::metadata(data.join("logs")).unwrap().mode() & 0o777, 0o750);
+    assert_eq!(mode("logs"), 0o750);
 
     let secure = SecureServer { server, files };
     let admin =
