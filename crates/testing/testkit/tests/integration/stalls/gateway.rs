@@ -75,6 +75,13 @@ impl Gateway {
         number_after(&status, "VmHWM:").unwrap() << 10
     }
 
+    /// Without the program's own pages. A debug build maps up to 9 MiB more of them when it serves its first call.
+    pub(super) fn data_bytes_peak(&self) -> usize {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process_id)).unwrap();
+        (number_after(&status, "VmHWM:").unwrap() - number_after(&status, "RssFile:").unwrap())
+            << 10
+    }
+
     pub(super) fn wait_until_nothing_is_held(&self) {
         wait_until("the memory of readers that have gone is free", || {
             let Figures { unsent_bytes, read_ahead_bytes, waiting_calls, .. } = self.figures();

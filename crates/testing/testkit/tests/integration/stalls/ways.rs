@@ -101,7 +101,7 @@ impl Case {
     fn run(&self, cluster: &Cluster, reader_count: usize) {
         let (name, gateway, began) = (self.name, Gateway::of(cluster, 1), Instant::now());
         let readers = |window_bytes| Readers::new(&gateway, window_bytes, self.way, self.backlog);
-        let before = gateway.resident_bytes_peak();
+        let before = gateway.data_bytes_peak();
 
         let mut slow = readers(if self.has_quota { LARGE_WINDOW } else { SMALL_WINDOW });
         if self.has_quota {
@@ -118,7 +118,7 @@ impl Case {
         let (figures, stalled_at) = (gateway.figures(), began.elapsed());
         readers(LARGE_WINDOW).read_all(&format!("fast {name}"));
 
-        let grown = gateway.resident_bytes_peak() - before;
+        let grown = gateway.data_bytes_peak().saturating_sub(before);
         println!(
             "{name}: {} MiB more; stalled after {stalled_at:.1?}, read after {:.1?}; {figures:?}",
             grown / MIB,
