@@ -16,7 +16,7 @@ use super::{KEPT_BYTES_MAX, MIB, READER_BYTES_MAX, shape};
 const BUDGET: usize = 8 * MIB;
 
 /// For the budgets, the fetches that are under way, and what the allocator keeps.
-const SHARED_BYTES_MAX: usize = 32 * MIB;
+const SHARED_BYTES_MAX: usize = 28 * MIB;
 
 const PACKED: Backlog =
     Backlog { topic: "packed", compression: Compression::Zstd, ..Backlog::USUAL };
