@@ -172,6 +172,7 @@ async fn suggest(server: &Server, arguments: Suggest) -> Result<(), Failure> {
     if answer.suggestions.is_empty() {
         eprintln!("thalweg: dry-run mode has recorded nothing that {principal} may not do");
     }
+    let is_whole = !answer.incomplete && answer.suggestions.iter().all(|it| it.denied_by.is_none());
     let mut open = Vec::new();
     for proto::Suggestion { rule, count, denied_by } in answer.suggestions {
         match denied_by {
@@ -184,7 +185,9 @@ async fn suggest(server: &Server, arguments: Suggest) -> Result<(), Failure> {
     }
     if is_applied {
         let rules: Vec<_> = open.into_iter().map(|(rule, _)| rule).collect();
-        return apply(server, Change::Add, &rules, output.format).await;
+        apply(server, Change::Add, &rules, output.format).await?;
+        let lacking = format!("{principal} may still be refused once the ACLs are enforced");
+        return if is_whole { Ok(()) } else { Err(Failure::Incomplete(lacking)) };
     }
     let facts =
         open.iter().map(|(rule, count)| json!({ "rule": rule_facts(rule), "count": count }));

@@ -61,8 +61,8 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Dlq) -> Result<(), Failu
             let choice = letters.choice();
             let mut pending = Pending::open(&server, &letters.group, &choice).await?;
             let count = pending.discard().await?;
-            warn_of_unmatched(&pending.unmatched());
-            Ok(writeln!(Stdout, "discarded {}", output::counted(count, "dead letter"))?)
+            writeln!(Stdout, "discarded {}", output::counted(count, "dead letter"))?;
+            require_matched(&pending.unmatched())
         }
     }
 }
@@ -190,7 +190,6 @@ async fn redrive(server: &Server, arguments: &arguments::Redrive) -> Result<(), 
     if *dry_run {
         dry_run::check(server, &letters.group, &sent).await?;
     }
-    warn_of_unmatched(&sent.unmatched);
     let names = |names: Vec<String>| escaped(&names.join(", "), &[]);
     let to = match sent.topics.is_empty() {
         true => String::new(),
@@ -203,11 +202,13 @@ async fn redrive(server: &Server, arguments: &arguments::Redrive) -> Result<(), 
         let readers = if readers.is_empty() { "none".to_owned() } else { names(readers) };
         writeln!(Stdout, "groups that would get them: {readers}")?;
     }
-    Ok(())
+    require_matched(&sent.unmatched)
 }
 
-fn warn_of_unmatched(origins: &[Origin]) {
-    for origin in origins {
-        eprintln!("thalweg: no pending dead letter was chosen for {origin}");
+fn require_matched(unmatched: &[Origin]) -> Result<(), Failure> {
+    if unmatched.is_empty() {
+        return Ok(());
     }
+    let origins = Vec::from_iter(unmatched.iter().map(Origin::to_string)).join(", ");
+    Err(Failure::Incomplete(format!("no pending dead letter was chosen for {origins}")))
 }

@@ -58,11 +58,14 @@ fn dead_letters_are_sent_back_and_discarded_in_any_order() {
         wait_until("the letter is written", || pending().len() == count);
     }
     assert_eq!(server.ok("dlq redrive jobs --only jobs:0:2"), "wrote 1 record to jobs\n");
-    assert_eq!(
-        server.ok("dlq discard jobs --only jobs:0:1 --only jobs:0:2"),
-        "discarded 1 dead letter\n"
-    );
-    for nothing in ["--cause other", "--until 1h", "--since 2999-01-01", "--only jobs:0:2"] {
+    for (line, said) in [
+        ("discard jobs --only jobs:0:1 --only jobs:0:2", "discarded 1 dead letter\n"),
+        ("redrive jobs --only jobs:0:2", "wrote 0 records\n"),
+    ] {
+        let partly = finish(&mut server.command_of(&format!("dlq {line}")), b"");
+        assert_eq!((partly.status.code(), &partly.stdout[..]), (Some(1), said.as_bytes()));
+    }
+    for nothing in ["--cause other", "--until 1h", "--since 2999-01-01"] {
         assert_eq!(server.ok(&format!("dlq redrive jobs {nothing}")), "wrote 0 records\n");
     }
     assert_eq!(pending(), [0, 3]);
