@@ -26,7 +26,7 @@ const ALLOWED_MAX: usize = 1_000;
 
 const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// The part of the queue that only changes may use.
+/// The part of the queue that only changes and the cluster's history may use.
 const CHANGES_RESERVE_BYTES: usize = 512 * 1024;
 
 #[derive(Debug, Default)]
@@ -85,8 +85,10 @@ impl Backlog {
 
     /// Queues without merging.
     pub(crate) fn push(&mut self, counted: Counted) {
-        self.is_in_use = true;
-        let reserve = if counted.event.is(Kind::Change) { 0 } else { CHANGES_RESERVE_BYTES };
+        let is_history = counted.event.is(Kind::Cluster) || counted.event.is(Kind::Outage);
+        self.is_in_use |= !is_history;
+        let reserve =
+            if is_history || counted.event.is(Kind::Change) { 0 } else { CHANGES_RESERVE_BYTES };
         let bytes = self.queue_bytes + counted.event.size_bytes();
         if bytes + reserve > QUEUE_BYTES_MAX {
             return self.lose(counted.time, counted.count);
@@ -122,7 +124,7 @@ impl Backlog {
         self.window.as_ref().map(|window| window.end_ns)
     }
 
-    /// Whether there has been any event.
+    /// Whether there has been any event of a client.
     pub(crate) fn is_in_use(&self) -> bool {
         self.is_in_use
     }

@@ -10,7 +10,7 @@ use thalweg_types::{Caller, Outcome};
 use crate::recorder::Recorder;
 
 impl Recorder {
-    /// A change of schemas or backups. In a cluster without authentication or ACLs, it does not start an audit log.
+    /// A change of schemas or backups. In a cluster without authentication or ACLs, it is not recorded, because every client is anonymous.
     pub fn record_change_if_secured(
         &self,
         caller: &Caller,
@@ -52,28 +52,25 @@ impl ChangeObserver for Recorder {
         self.record_change_if_secured(caller, false, action, detail);
     }
 
-    /// An election alone does not start an audit log. In a secured cluster, its client's authentication or permission was recorded earlier.
     fn elected_unclean(&self, caller: &Caller, election: &UncleanElection) {
         let UncleanElection { partition, leader, leader_epoch, log_end, .. } = election;
-        let Some(name) = partition.as_ref().filter(|_| self.is_in_use()) else { return };
+        let Some(name) = partition else { return };
         let detail = format!(
             "{}-{}: broker {leader} leads in epoch {leader_epoch}; records from offset {log_end} \
              on are lost",
             name.topic, name.partition
         );
-        self.record_change(caller, "unclean-election", &detail);
+        self.record_repair(caller, "unclean-election", &detail);
     }
 
     fn recovered(&self, caller: &Caller, recovery: &Recovery) {
         let Recovery { source, settings_changed, doubtful, .. } = recovery;
-        if self.is_in_use() {
-            let detail = format!(
-                "metadata taken from broker {source}; {settings_changed} settings changed; {} \
-                 partitions may lack records",
-                doubtful.len()
-            );
-            self.record_change(caller, "recover", &detail);
-        }
+        let detail = format!(
+            "metadata taken from broker {source}; {settings_changed} settings changed; {} \
+             partitions may lack records",
+            doubtful.len()
+        );
+        self.record_repair(caller, "recover", &detail);
     }
 }
 

@@ -43,6 +43,10 @@ pub enum Kind {
     /// Allowed only because authorization was in dry-run mode.
     Rehearsed,
     Change,
+    /// A node, a controller or replicas have come, gone or moved.
+    Cluster,
+    /// A period without writes, or without a controller.
+    Outage,
     /// Stands for events that were dropped.
     Lost,
 }
@@ -124,6 +128,8 @@ impl Kind {
             Self::Refused => "refused",
             Self::Rehearsed => "rehearsed",
             Self::Change => "change",
+            Self::Cluster => "cluster",
+            Self::Outage => "outage",
             Self::Lost => "lost",
         }
     }

@@ -1,4 +1,4 @@
-//! The audit log: who authenticated, who was refused, and who changed what.
+//! The audit log: who authenticated, who was refused, who changed what, and what befell the cluster (`history`).
 //!
 //! ```text
 //!  logins, decisions, changes ─► Recorder ─► backlog ─► Writer ─► __audit ─► Entry ─► Verifier, Suggestions
@@ -14,6 +14,7 @@
 mod backlog;
 mod changes;
 mod event;
+mod history;
 mod record;
 mod recorder;
 mod suggest;

@@ -11,9 +11,9 @@
 //! | `previous` | SHA-256, in hex, of the value of the chain's previous record; empty in the first |
 //! | `time_ms` | when the first of the events happened, since the Unix epoch |
 //! | `count` | how many equal events the record stands for |
-//! | `kind` | `login`, `login-failed`, `refused`, `rehearsed`, `change` or `lost` |
+//! | `kind` | `login`, `login-failed`, `refused`, `rehearsed`, `change`, `cluster`, `outage` or `lost` |
 //! | `principal`, `groups`, `host`, `listener` | who, and from where |
-//! | `action` | the authentication mechanism, or the kind of a change |
+//! | `action` | the authentication mechanism, the kind of a change, or what befell the cluster |
 //! | `operation`, `resource`, `name` | the permission that was checked, such as `write`, `topic`, `orders` |
 //! | `detail` | for people: the deciding ACL, the cause of a failure, or what was changed |
 //!

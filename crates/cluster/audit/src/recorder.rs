@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -29,11 +30,17 @@ struct Shared {
     clock: Arc<dyn Clock>,
     backlog: Mutex<Backlog>,
     news: Notify,
+    keeps_history: AtomicBool,
 }
 
 impl Recorder {
     pub fn new(clock: Arc<dyn Clock>) -> Self {
-        Self(Arc::new(Shared { clock, backlog: Mutex::default(), news: Notify::new() }))
+        Self(Arc::new(Shared {
+            clock,
+            backlog: Mutex::default(),
+            news: Notify::new(),
+            keeps_history: AtomicBool::new(false),
+        }))
     }
 
     pub fn register_metrics(&self, registry: &Registry) {
@@ -48,9 +55,26 @@ impl Recorder {
     /// A change that was applied, or may have been. Changes are never merged, because their order matters.
     pub fn record_change(&self, caller: &Caller, action: &str, detail: &str) {
         let event = Event::by(Kind::Change, caller).doing(action).with_detail(detail);
-        let counted = Counted { time: self.now(), count: 1, event };
+        self.push(Counted { time: self.now(), count: 1, event });
+    }
+
+    pub(crate) fn push(&self, counted: Counted) {
         self.0.backlog.lock().push(counted);
         self.0.news.notify_one();
+    }
+
+    /// A repair by an operator. In an open cluster it is part of the history, although its client is anonymous.
+    pub(crate) fn record_repair(&self, caller: &Caller, action: &str, detail: &str) {
+        if self.is_in_use() {
+            self.record_change(caller, action, detail);
+        } else if self.0.keeps_history.load(Ordering::Relaxed) {
+            let event = Event::by(Kind::Cluster, caller).doing(action).with_detail(detail);
+            self.push(Counted { time: self.now(), count: 1, event });
+        }
+    }
+
+    pub(crate) fn set_keeps_history(&self, keeps: bool) {
+        self.0.keeps_history.store(keeps, Ordering::Relaxed);
     }
 
     /// A change that the controller refused.

@@ -1,7 +1,8 @@
 //! The task that writes a node's events to `__audit`, one batch at a time, so that its chain is stored in order.
 //!
-//! The first event creates the topic. A cluster without authentication and ACLs has no events, and so no topic.
+//! The first event creates the topic. A standalone node without authentication and ACLs has no events, and so no topic.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,11 +14,12 @@ use thalweg_panics::essential;
 use thalweg_record::BatchBuilder;
 use thalweg_routes::{BrokerPort, ProduceCall};
 use thalweg_rpc::Error;
-use thalweg_types::{Acks, CompressionType, ErrorCode, PartitionIndex, TopicName};
+use thalweg_types::{Acks, CompressionType, ErrorCode, NodeId, PartitionIndex, TopicName};
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
+use crate::history;
 use crate::record::Chain;
 use crate::recorder::Recorder;
 
@@ -38,6 +40,8 @@ const CLOSE_TIME_MAX: Duration = Duration::from_secs(2);
 pub struct Writer {
     close: oneshot::Sender<()>,
     task: JoinHandle<()>,
+    recorder: Recorder,
+    history: JoinSet<()>,
 }
 
 /// What a writer needs of its node.
@@ -69,6 +73,7 @@ impl Writer {
         mut write: impl FnMut(BytesMut) -> F + Send + 'static,
     ) -> Self {
         let (close, mut closed) = oneshot::channel();
+        let kept = recorder.clone();
         let task = tokio::spawn(essential("the writer of the audit log", async move {
             let mut is_open = true;
             while is_open {
@@ -89,13 +94,26 @@ impl Writer {
                 }
             }
         }));
-        Self { close, task }
+        Self { close, task, recorder: kept, history: JoinSet::new() }
+    }
+
+    /// Makes the node `me` one of those that keep the cluster's history. While there is no quorum, `outage` gives the brokers that do not respond.
+    #[must_use]
+    pub fn with_history(
+        mut self,
+        me: NodeId,
+        feed: &Feed,
+        outage: impl Fn() -> Option<BTreeSet<NodeId>> + Send + 'static,
+    ) -> Self {
+        let keeping = history::keep(me, feed.clone(), self.recorder.clone(), outage);
+        self.history.spawn(essential("the task that keeps the cluster's history", keeping));
+        self
     }
 
     /// Writes what is left, for a limited time.
     pub async fn close(self) {
-        let Self { close, mut task } = self;
-        drop(close);
+        let Self { close, mut task, history, .. } = self;
+        drop((history, close));
         if timeout(CLOSE_TIME_MAX, &mut task).await.is_err() {
             task.abort();
             tracing::warn!("the last audit events were not written in time and are lost");

@@ -3,7 +3,7 @@
 //! Every call goes to the active controller ([`LeaderChannel`]) and is retried only where that is harmless. A refusal comes back as a typed
 //! [`Error`], for the whole call or for one of its items.
 //!
-//! The session of a coordinator or gateway is in `session`. The stream that closes when a node dies is in `hold`.
+//! The session of a coordinator or gateway is in `session`. The stream that closes when a node dies is in `hold`, and `pings` tells a lost quorum from a cut.
 
 mod administration;
 mod clock;
@@ -11,6 +11,8 @@ mod heartbeat_log;
 mod hold;
 mod mirrors;
 mod observer;
+mod pings;
+mod producer_ids;
 mod remote_logs;
 mod replicas;
 mod roll_call;
@@ -18,7 +20,6 @@ mod security;
 mod session;
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,6 +41,7 @@ use tokio::sync::watch;
 
 pub use heartbeat_log::HeartbeatLog;
 pub use observer::ChangeObserver;
+pub use pings::{Pinger, Pings};
 pub use session::{NodeSession, SessionOptions, Standing};
 
 /// Cheap to clone: clones share one connection.
@@ -52,6 +54,7 @@ pub struct ControllerClient {
     outlived: watch::Sender<Option<Error>>,
     observer: Option<Arc<dyn ChangeObserver>>,
     roster: Option<Roster>,
+    producer_ids: Arc<producer_ids::Reserve>,
     clock: Option<Arc<ClusterClock>>,
     /// `None` leaves the time of a call to the channel.
     time_max: Option<Duration>,
@@ -219,6 +222,7 @@ impl ControllerClient {
             outlived,
             observer: None,
             roster: None,
+            producer_ids: Arc::default(),
             clock: None,
             time_max: None,
         }
@@ -419,19 +423,6 @@ impl ControllerClient {
         let answer = self.client.clone().alter_configs(self.timed(request)).await?.into_inner();
         let items = answer.resources.into_iter().map(|resource| outcome(resource.error));
         Ok(Answer { index: LogIndex(answer.index), items: items.collect() })
-    }
-
-    /// A block of producer ids that nobody else gets.
-    pub async fn allocate_producer_ids(
-        &self,
-        node_id: NodeId,
-        broker_epoch: BrokerEpoch,
-    ) -> Result<Range<i64>, Error> {
-        let request =
-            proto::AllocateProducerIdsRequest { node_id: node_id.0, broker_epoch: broker_epoch.0 };
-        let block =
-            self.client.clone().allocate_producer_ids(self.timed(request)).await?.into_inner();
-        Ok(block.first_producer_id..block.first_producer_id.saturating_add(block.count))
     }
 
     fn timed<T>(&self, message: T) -> tonic::Request<T> {

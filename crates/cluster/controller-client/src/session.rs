@@ -11,6 +11,8 @@
 //! reassigns the node's work one session timeout after the last heartbeat, or soon after the session stream has ended.
 //! [`NodeSession::lease_until`] tells the node the earliest time at which that can happen. The lease guarantees nothing else: part of a
 //! live node's work may be reassigned at any time, and the node learns that from the metadata.
+//!
+//! Without a quorum there is no lease. The node then stays in contact through the brokers, as long as most of them have no controller either.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -21,14 +23,16 @@ use std::time::Duration;
 use thalweg_env::Clock;
 use thalweg_metadata_core::{Endpoint, HealthReport, NodeRole};
 use thalweg_metadata_feed::Feed;
-use thalweg_panics::essential;
+use thalweg_panics::{critical, essential};
 use thalweg_rpc::Error;
-use thalweg_types::{DirId, ErrorCode, IncarnationId, Moment};
+use thalweg_types::{DirId, ErrorCode, IncarnationId, LogIndex, Moment, NodeId};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use crate::{Beat, BeatAnswer, ControllerClient, HeartbeatLog, Registered, Registering};
+use crate::{
+    Beat, BeatAnswer, ControllerClient, HeartbeatLog, Pinger, Pings, Registered, Registering,
+};
 
 /// After a call that was not answered, or refused for now.
 const RETRY_WAIT: Duration = Duration::from_millis(100);
@@ -83,7 +87,7 @@ pub enum Standing {
 pub struct NodeSession {
     shared: Arc<Shared>,
     standing: watch::Receiver<Standing>,
-    task: JoinHandle<()>,
+    tasks: Vec<JoinHandle<()>>,
 }
 
 #[derive(Debug)]
@@ -92,7 +96,13 @@ struct Shared {
     lease_until: AtomicU64,
     /// In milliseconds: most of a session timeout after the last call that a controller answered.
     contact_until: AtomicU64,
+    /// In milliseconds: the same after most brokers last had no controller.
+    witnessed_until: AtomicU64,
+    session_timeout: Duration,
     clock: Arc<dyn Clock>,
+    /// Not the feed itself, which ends with its last owner.
+    applied: watch::Receiver<LogIndex>,
+    pings: Arc<Pings>,
     leaving: watch::Sender<bool>,
 }
 
@@ -103,9 +113,10 @@ trait Calls: Send + Sync + 'static {
 
     fn heartbeat(&self, beat: Beat) -> impl Future<Output = Result<BeatAnswer, Error>> + Send;
 
-    /// See [`ControllerClient::hold_session`].
+    /// See [`ControllerClient::hold_session`]. A coordinator also keeps its reserve of producer ids.
     fn hold(
         &self,
+        role: NodeRole,
         session: Registered,
         held: watch::Sender<bool>,
     ) -> impl Future<Output = !> + Send;
@@ -136,7 +147,12 @@ enum End {
 impl NodeSession {
     /// Registers, now and whenever the session was lost. `feed` is what this node knows of the metadata.
     pub fn start(controller: ControllerClient, feed: Feed, options: SessionOptions) -> Self {
-        Self::start_with(controller, feed, options)
+        let dialer = controller.dialer().clone();
+        let mut session = Self::start_with(controller, feed.clone(), options);
+        let shared = Arc::clone(&session.shared);
+        let pinging = Arc::clone(&shared.pings).run(NodeId::NONE, shared, feed, dialer);
+        session.tasks.push(tokio::spawn(critical("the task that pings brokers", pinging)));
+        session
     }
 
     fn start_with(calls: impl Calls, feed: Feed, options: SessionOptions) -> Self {
@@ -145,16 +161,17 @@ impl NodeSession {
         let shared = Arc::new(Shared {
             lease_until: AtomicU64::new(0),
             contact_until: AtomicU64::new(0),
+            witnessed_until: AtomicU64::new(0),
+            session_timeout: options.session_timeout,
             clock: Arc::clone(&options.clock),
+            applied: feed.changed(),
+            pings: Pings::new(options.role, options.session_timeout, options.return_timeout).into(),
             leaving,
         });
         let keeper =
             Keeper { calls, feed, options, shared: Arc::clone(&shared), standing: standing_sender };
-        Self {
-            shared,
-            standing,
-            task: tokio::spawn(essential("the session with the controller", keeper.run())),
-        }
+        let task = tokio::spawn(essential("the session with the controller", keeper.run()));
+        Self { shared, standing, tasks: vec![task] }
     }
 
     /// Watches the state of this node's registration.
@@ -207,10 +224,24 @@ impl NodeSession {
             && self.lease_until().is_some_and(|until| self.shared.now() < until)
     }
 
-    /// Tells whether a controller has answered within three quarters of the session timeout. It does not keep the session alive.
+    /// Tells whether the metadata was known to be current within three quarters of the session timeout: by a controller's answer, or because
+    /// there is no quorum. It does not keep the session alive.
     pub fn contact(&self) -> impl Fn() -> bool + Send + Sync + use<> {
         let shared = Arc::clone(&self.shared);
-        move || shared.now().0 < shared.contact_until.load(Ordering::Relaxed)
+        move || {
+            shared.now().0 < shared.contact_until.load(Ordering::Relaxed)
+                || shared.is_without_quorum()
+        }
+    }
+
+    /// Tells whether the node goes on without a controller, because most brokers have none either.
+    pub fn without_quorum(&self) -> impl Fn() -> bool + Send + Sync + use<> {
+        let shared = Arc::clone(&self.shared);
+        move || shared.is_without_quorum()
+    }
+
+    pub fn pings(&self) -> &Pings {
+        &self.shared.pings
     }
 
     /// Asks to shut down, and waits until this node's work is reassigned and the brokers know that. The caller bounds the wait.
@@ -227,13 +258,30 @@ impl NodeSession {
 
     /// Sends no more heartbeats, and tells nobody. It is for a node whose controller stops together with it.
     pub fn abandon(&self) {
-        self.task.abort();
+        self.tasks.iter().for_each(JoinHandle::abort);
     }
 }
 
 impl Shared {
+    fn is_without_quorum(&self) -> bool {
+        self.now().0 < self.witnessed_until.load(Ordering::Relaxed) && self.doubts_at().is_some()
+    }
+}
+
+impl Pinger for Shared {
     fn now(&self) -> Moment {
         self.clock.moment()
+    }
+
+    /// A node that has never had a lease has nothing to go on with.
+    fn doubts_at(&self) -> Option<LogIndex> {
+        let has_lapsed = (1..=self.now().0).contains(&self.lease_until.load(Ordering::Acquire));
+        has_lapsed.then(|| *self.applied.borrow())
+    }
+
+    fn witness(&self, at: Moment) {
+        let until = trusted_until(at, self.session_timeout);
+        self.witnessed_until.fetch_max(until.0, Ordering::Relaxed);
     }
 }
 
@@ -345,7 +393,7 @@ impl<C: Calls> Keeper<C> {
         let (held, told) = watch::channel(false);
         tokio::select! {
             end = self.beat_until_over(registered, told) => end,
-            never = self.calls.hold(registered, held) => never,
+            never = self.calls.hold(self.options.role, registered, held) => never,
         }
     }
 
@@ -362,7 +410,12 @@ impl<C: Calls> Keeper<C> {
             let is_leaving = *leaving.borrow_and_update();
             let sent_at = self.shared.now();
             let beat = self.beat(registered, is_leaving);
-            let wait = match timeout(patience, self.calls.heartbeat(beat)).await {
+            let answer = tokio::select! {
+                biased;
+                answer = timeout(patience, self.calls.heartbeat(beat)) => answer,
+                never = self.hurry_pings() => never,
+            };
+            let wait = match answer {
                 Ok(Ok(answer)) if is_leaving && answer.may_shut_down => return End::Left,
                 Ok(Ok(answer)) => {
                     log.succeeded();
@@ -394,18 +447,26 @@ impl<C: Calls> Keeper<C> {
         }
     }
 
+    /// Runs beside a heartbeat, so that the brokers are asked as soon as the lease has lapsed.
+    async fn hurry_pings(&self) -> ! {
+        loop {
+            sleep(RETRY_WAIT).await;
+            self.shared.doubts_at().inspect(|_| self.shared.pings.hurry());
+        }
+    }
+
     fn interval(&self) -> Duration {
         self.options.heartbeat_interval.min(self.options.return_timeout / RENEWALS)
     }
 
     fn beat(&self, registered: Registered, want_shutdown: bool) -> Beat {
-        let seen = self.feed.image().seen();
+        let (seen, unreachable) = (self.feed.image().seen(), self.shared.pings.unreachable());
         Beat {
             node_id: registered.node_id,
             broker_epoch: registered.broker_epoch,
             applied: seen.index,
             seen,
-            health: HealthReport::default(),
+            health: HealthReport { unreachable, ..HealthReport::default() },
             is_disk_empty: false,
             want_shutdown,
         }
@@ -445,8 +506,12 @@ impl Calls for ControllerClient {
         Self::heartbeat(self, beat).await
     }
 
-    async fn hold(&self, session: Registered, held: watch::Sender<bool>) -> ! {
-        Self::hold_session(self, session, held).await
+    async fn hold(&self, role: NodeRole, session: Registered, held: watch::Sender<bool>) -> ! {
+        let keeping = self.keep_producer_ids((session.node_id, session.broker_epoch));
+        tokio::select! {
+            never = self.hold_session(session, held) => never,
+            never = keeping, if role == NodeRole::Coordinator => never,
+        }
     }
 }
 

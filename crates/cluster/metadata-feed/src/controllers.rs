@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use thalweg_rpc::{Dialer, InvalidEndpoints, LeaderChannel, LeaderOptions};
+use thalweg_rpc::{Dialer, InvalidEndpoints, LeaderChannel, LeaderOptions, Leaderless};
 
 /// Calls that are safe to retry. They change nothing, or a lost response costs only a new session or some unused producer ids.
 const REPEATABLE: &[&str] = &[
@@ -32,6 +32,7 @@ pub fn controllers_through(
 ) -> Result<LeaderChannel, InvalidEndpoints> {
     let options = LeaderOptions {
         repeatable,
+        leaderless,
         try_time_max: Duration::from_secs(2),
         ..LeaderOptions::default()
     };
@@ -41,6 +42,22 @@ pub fn controllers_through(
 /// The same over plain connections.
 pub fn controllers(endpoints: Vec<String>) -> Result<LeaderChannel, InvalidEndpoints> {
     controllers_through(Dialer::default(), endpoints)
+}
+
+/// A node's own calls wait, because it would only make them again. A client must hear at once that there is no quorum.
+fn leaderless(path: &str) -> Leaderless {
+    match path.rsplit('/').next().unwrap_or_default() {
+        "RegisterNode" | "Heartbeat" => Leaderless::Probes,
+        "HoldSession"
+        | "WatchMetadata"
+        | "AskTurn"
+        | "AlterPartitions"
+        | "ReportUnfitReplicas"
+        | "MoveLogStarts"
+        | "ChangeArchives" => Leaderless::Waits,
+        "DescribeQuorum" => Leaderless::TriesBriefly,
+        _ => Leaderless::Fails,
+    }
 }
 
 fn repeatable(path: &str) -> bool {

@@ -129,6 +129,9 @@ pub const LOG_START_LEVEL: i16 = 6;
 /// The level of [`THALWEG_VERSION`] at which a [`Pass`](crate::access::Pass) can become void. Release 0.6.0 cannot read that fact.
 pub const PASS_LEVEL: i16 = 6;
 
+/// From this level on, the audit log has the cluster's own history.
+pub const HISTORY_LEVEL: i16 = 6;
+
 /// The level of [`THALWEG_VERSION`] at which the fact of a remote log says how far it is clean, and how far its tombstones are erased.
 /// Release 0.6.0 would drop both.
 pub const REMOTE_ERASURE_LEVEL: i16 = 6;

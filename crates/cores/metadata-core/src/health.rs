@@ -28,7 +28,7 @@ const PROBATION_TIMEOUTS_MAX: u64 = 64;
 /// A disk that hangs is dead once one wait has lasted for this many session timeouts.
 const DEAD_TIMEOUTS: u64 = 10;
 
-/// What a heartbeat shows of its node. All but the clock concerns only brokers.
+/// What a heartbeat shows of its node. The disk concerns only brokers, and the pings only brokers and gateways.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HealthReport {
     /// The controller fills this in.
@@ -240,12 +240,26 @@ impl Health {
                 it.report.unreachable.iter().filter(is_heard).map(move |to| (from, *to))
             })
             .collect();
-        let mut blamed = BTreeSet::new();
+        let mut blamed = self.hidden_from_gateways(image, now);
+        cuts.retain(|(from, to)| !blamed.contains(from) && !blamed.contains(to));
         while let Some(worst) = most_to_blame(image, &cuts) {
             cuts.retain(|(from, to)| *from != worst && *to != worst);
             blamed.insert(worst);
         }
         if blamed.len() * 2 > image.live_brokers().count() { BTreeSet::new() } else { blamed }
+    }
+
+    /// The brokers that most gateways do not reach. A gateway that reaches no broker is cut off itself, and has no say.
+    fn hidden_from_gateways(&self, image: &Image, now: Moment) -> BTreeSet<NodeId> {
+        let is_gateway = |id| image.node(id).is_some_and(|it| it.role == NodeRole::Gateway);
+        let brokers = || self.brokers(image, now).map(|(id, _)| id);
+        let gateways =
+            self.nodes.iter().filter(|(id, it)| is_gateway(**id) && self.is_fresh(it, now));
+        let missed = gateways.map(|(_, it)| &it.report.unreachable);
+        let missed = Vec::from_iter(missed.filter(|it| brokers().any(|id| !it.contains(&id))));
+        brokers()
+            .filter(|id| missed.iter().filter(|it| it.contains(id)).count() * 2 > missed.len())
+            .collect()
     }
 
     /// The live brokers that have reported recently.

@@ -166,6 +166,13 @@ pub struct Coordinator {
     pub epoch: CoordinatorEpoch,
 }
 
+impl Partition {
+    /// Whether it has a leader, and enough in-sync replicas for `acks=all`.
+    pub fn takes_writes(&self) -> bool {
+        self.leader.is_some() && self.isr.len() >= self.min_isr as usize
+    }
+}
+
 // ---------------------------------------------------------------------------------------------------------------------------------
 // Image
 // ---------------------------------------------------------------------------------------------------------------------------------

@@ -58,6 +58,7 @@ mod rolling;
 mod sender;
 mod sessions;
 mod shared_map;
+mod witnesses;
 
 pub use balancer::{
     Balancer, Balancing, DiskSpace, MoveProgress, Progress, ReplicaReport, StorageReport,
@@ -78,11 +79,11 @@ pub use decide::{
 pub use error::{Error, FeatureRefusal, Holdout, MirrorRefusal};
 pub use features::{
     ADDED_PARTITIONS_LEVEL, ARCHIVE_VERSION, CHECKPOINT_LEVEL, CLOCK_LEVEL, COMPACTION_LEVEL,
-    DEAD_DISK_LEVEL, FEATURES, Feature, GROUP_VERSION, HAS_BUCKET, HEALTH_LEVEL, LINEAGE_LEVEL,
-    LOG_START_LEVEL, MIRROR_VERSION, PASS_LEVEL, REGISTRY_VERSION, REMOTE_ERASURE_LEVEL,
-    REQUEST_ID_LEVEL, RequiredLevel, SECURITY_VERSION, SHARE_BACKUP_LEVEL, SHARE_TOPICS_LEVEL,
-    SHARE_VERSION, SOURCE_RULES_LEVEL, STAND_IN_LEVEL, STREAMS_VERSION, SupportedFeatures,
-    THALWEG_VERSION, TRANSACTION_VERSION,
+    DEAD_DISK_LEVEL, FEATURES, Feature, GROUP_VERSION, HAS_BUCKET, HEALTH_LEVEL, HISTORY_LEVEL,
+    LINEAGE_LEVEL, LOG_START_LEVEL, MIRROR_VERSION, PASS_LEVEL, REGISTRY_VERSION,
+    REMOTE_ERASURE_LEVEL, REQUEST_ID_LEVEL, RequiredLevel, SECURITY_VERSION, SHARE_BACKUP_LEVEL,
+    SHARE_TOPICS_LEVEL, SHARE_VERSION, SOURCE_RULES_LEVEL, STAND_IN_LEVEL, STREAMS_VERSION,
+    SupportedFeatures, THALWEG_VERSION, TRANSACTION_VERSION,
 };
 pub use health::{Flush, HealthReport, health_patience_ms};
 pub use image::{
@@ -109,3 +110,4 @@ pub use sessions::{HoldId, SessionTiming, Sessions};
 
 /// Stores the schema registry. See [`Image::is_reserved_topic`].
 pub const SCHEMAS_TOPIC: &str = "__schemas";
+pub use witnesses::{Testimony, no_quorum_at};

@@ -192,7 +192,7 @@ pub enum Degradation {
     DiskSlow,
     /// Its log directory has failed, or one write has hung for ten session timeouts. The balancer takes the broker for down.
     DiskDead,
-    /// It and other brokers cannot reach each other.
+    /// It and other brokers cannot reach each other, or most gateways cannot reach it.
     CutOff,
     /// Its clock is far from the cluster's time. This is the only cause for a node that is no broker.
     ClockWrong,

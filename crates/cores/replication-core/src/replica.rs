@@ -219,6 +219,13 @@ impl Replica {
         }
     }
 
+    /// Which brokers confirm this one at present. It counts only for a leader that is not sure of its lease (R11).
+    pub fn handle_confirmations(&mut self, confirms: impl Fn(NodeId) -> bool) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.handle_confirmations(confirms);
+        }
+    }
+
     /// The broker is shutting down, so further appends are refused (R12).
     pub fn handle_shutdown(&mut self) {
         self.is_stopping = true;
@@ -396,7 +403,12 @@ impl Replica {
         matches!(&self.role, Role::Leader(leader) if leader.may_serve_readers())
     }
 
-    /// Whether this replica certainly leads (R11). If not, it acknowledges only committed records and reports no end offset as current.
+    /// Whether this leader may acknowledge records that are not committed (R11).
+    pub fn may_acknowledge_alone(&self) -> bool {
+        matches!(&self.role, Role::Leader(leader) if leader.may_acknowledge_alone())
+    }
+
+    /// Whether no other leader can have acted (R11). Otherwise this one reports no end offset as current.
     pub fn surely_leads(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.surely_leads())
     }

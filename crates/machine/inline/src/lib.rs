@@ -11,9 +11,11 @@
 //! home if the waking thread is in no [`scope`], has enough inline polls to do, or finds the task running.
 
 mod scope;
+mod spare;
 mod task;
 
 pub use scope::{poll_woken, scope, scoped, wake_at_end};
+pub use spare::keep_spare_thread;
 pub use task::{Task, Wakers};
 
 #[cfg(test)]

@@ -9,8 +9,8 @@ use crate::kv::KvError;
 use crate::machine::CorruptState;
 use crate::network::Member;
 
-const REPLACE_VOTER: &str = "replace the voter: run `thalweg cluster remove-voter`, start a controller with \
-     a new node id, and run `thalweg cluster add-voter`";
+const REPLACE_VOTER: &str =
+    "start the controller again: it then takes the metadata from the others";
 
 /// The member did not start. Nothing was changed that a later start would miss.
 #[derive(Debug, thiserror::Error)]
@@ -65,15 +65,6 @@ pub enum StartError {
          Restore the directory from a copy of this node's own disk, or move it away and {REPLACE_VOTER}"
     )]
     IdentityLost { dir: PathBuf },
-
-    /// The quorum knows this node id with another disk, whose votes and entries this disk lacks.
-    #[error(
-        "node {node_id} is a member of the quorum with disk {known}, but this disk is {found}. \
-         Votes are stored on disk, so a node id cannot be reused with another disk. Restore the \
-         old disk, or remove voter {node_id} from the quorum and let this node join as a new \
-         member with a node id that was never used (reported by {told_by})"
-    )]
-    AnotherDisk { node_id: u64, known: DirId, found: DirId, told_by: String },
 
     #[error("a quorum member needs a directory id, but none was given")]
     NoIdentity,
@@ -166,11 +157,8 @@ pub enum PeerError {
     )]
     NotTheTarget { target: Box<Member>, own: Box<Member> },
 
-    /// The sender is a member, but not with this disk.
-    #[error(
-        "node {node_id} is a member with disk {known}, not {found}: a node id cannot be reused \
-         with another disk"
-    )]
+    /// The sender's disk has been replaced, or has not been admitted yet.
+    #[error("node {node_id} is a member with disk {known}, not {found}")]
     AnotherDisk { node_id: u64, known: DirId, found: DirId },
 
     /// The sender is a member, but not with this certificate (S6).
@@ -200,9 +188,9 @@ pub enum PeerError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "controller {leader} leads with another history of the metadata than this controller has \
-     applied: a majority was restored from older copies and started without the others. This \
-     disk is unchanged. To keep the leader's history, replace this voter (`thalweg cluster \
-     remove-voter`, then `add-voter`), and run `thalweg cluster recover`"
+     applied: the quorum went on from older copies or from one survivor, without this controller. \
+     This disk is unchanged. To keep the leader's history, move this controller's data directory \
+     away, start it again, and run `thalweg doctor`"
 )]
 pub struct Contradicted {
     pub leader: u64,

@@ -8,8 +8,8 @@
 //! ```
 //!
 //! A voter's promises are stored on its disk. So the disk has its own identity, which the membership records and every message between
-//! members carries: the same node id on another disk is another voter, and is refused (C2). The file is written once, before the first
-//! vote, and is never recreated beside a log that has held a vote.
+//! members carries: the same node id on another disk is another voter (C2). The file is written before the first vote, and is never
+//! recreated beside a log that has held a vote. Only a forced quorum changes it.
 
 use std::io;
 use std::path::Path;

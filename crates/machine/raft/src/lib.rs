@@ -11,6 +11,7 @@
 //! |---|---|
 //! | forming a quorum | `quorum::form` |
 //! | conditions for voting | `quorum::serve`, `quorum::open`, `quorum::state` |
+//! | lost disks | `quorum::replace`, `quorum::force` |
 //! | restored disks | `quorum::contradiction` |
 
 mod apply;
@@ -37,8 +38,8 @@ pub use log::{LogCounters, SimulatedDisk};
 pub use machine::{CorruptState, KvChange, Position, StateMachine};
 pub use network::{Member, NoPeers, Transport, TransportError};
 pub use quorum::{
-    ChangeError, Leadership, MemberState, PROPOSAL_BYTES_MAX, Quorum, QuorumOptions, QuorumState,
-    SnapshotReceiver, Voter,
+    ChangeError, ForceError, Leadership, MemberState, PROPOSAL_BYTES_MAX, Quorum, QuorumOptions,
+    QuorumState, SnapshotReceiver, Voter,
 };
 pub use snapshot::SnapshotFile;
 pub use types::Peer;

@@ -22,6 +22,7 @@ use std::sync::Arc;
 
 use openraft::LogState;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
+use openraft::vote::RaftVote as _;
 use parking_lot::RwLock;
 use prost::Message;
 use thalweg_env::fs::{Ballast, DirLock, Fs};
@@ -96,6 +97,13 @@ impl LogStore {
     /// What to do about a log whose facts are more than `bytes_max`; see [`Contents::relief`].
     pub(crate) fn relief(&self, snapshot: Option<u64>, bytes_max: usize) -> Option<Relief> {
         self.contents.read().relief(snapshot, bytes_max)
+    }
+
+    /// Appends an entry that no leader has proposed, after the vote for its leader. The library must have stopped.
+    pub(crate) async fn append_forced(&self, entry: &Entry) -> io::Result<()> {
+        self.make_durable(Record::Vote(Vote::from_leader_id(entry.log_id.leader_id, true))).await?;
+        let encoded = entry_to_proto(entry).encode_to_vec();
+        self.make_durable(Record::Entry { log_id: entry.log_id, encoded }).await
     }
 
     /// Hands over records to be made durable after everything handed over before.

@@ -40,6 +40,13 @@ pub struct Member {
     pub peer: Peer,
 }
 
+impl Member {
+    /// Whether both are the same voter, wherever it listens and whichever certificate it shows.
+    pub(crate) fn has_disk_of(&self, other: &Self) -> bool {
+        self.node_id == other.node_id && self.peer.dir_id == other.peer.dir_id
+    }
+}
+
 /// Carries messages to other members. Implementations keep to the deadline they are given; they do not retry.
 pub trait Transport: Clone + Send + Sync + 'static {
     fn append_entries(

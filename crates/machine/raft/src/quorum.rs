@@ -7,12 +7,15 @@
 mod change;
 mod contradiction;
 mod engine;
+mod force;
 mod form;
 mod open;
+mod replace;
 mod serve;
 mod state;
 
 pub use change::{ChangeError, MemberState, QuorumState};
+pub use force::ForceError;
 pub use form::Voter;
 pub use serve::SnapshotReceiver;
 
@@ -202,8 +205,7 @@ impl Quorum {
         Ok(quorum)
     }
 
-    /// Starts a member and returns at once. From now on it answers other members. It joins the quorum that its disk belongs to, or else
-    /// waits to be made a member ([`Quorum::form`]).
+    /// Starts a member and returns at once. From now on it answers other members, but it campaigns only after [`Quorum::form`].
     pub async fn open<M: StateMachine, T: Transport>(
         options: QuorumOptions,
         machine: M,
@@ -242,48 +244,44 @@ impl Quorum {
             counters: opened.counters,
             threads: parking_lot::Mutex::new(Some(opened.threads)),
         };
-        if let Err(error) = quorum.take_part(&options.dir).await {
+        if let Err(error) = quorum.check_identity(&options.dir).await {
             quorum.shutdown().await;
             return Err(error);
         }
         Ok(quorum)
     }
 
-    /// Allows elections, after checking that the membership in the log does not know this member with another disk.
-    async fn take_part(&self, dir: &std::path::Path) -> Result<(), StartError> {
-        let known =
-            self.engine.members().await?.into_iter().find(|it| it.node_id == self.own.node_id);
-        match known {
-            Some(known) if known.peer.dir_id == self.own.peer.dir_id => {}
-            Some(_) if self.own.peer.dir_id.is_zero() => {
-                return Err(StartError::IdentityLost { dir: dir.to_owned() });
-            }
-            // Made before disks had identities.
-            Some(known) if known.peer.dir_id.is_zero() => {}
-            Some(known) => {
-                return Err(StartError::AnotherDisk {
-                    node_id: known.node_id,
-                    known: known.peer.dir_id,
-                    found: self.own.peer.dir_id,
-                    told_by: "this node's Raft log".to_owned(),
-                });
-            }
-            None => {}
+    /// Only the voter of a quorum that was made before disks had identities may lack one.
+    async fn check_identity(&self, dir: &std::path::Path) -> Result<(), StartError> {
+        let membership = self.engine.membership().await?;
+        let known = membership.get_node(&self.own.node_id);
+        if self.own.peer.dir_id.is_zero() && known.is_some_and(|known| !known.dir_id.is_zero()) {
+            return Err(StartError::IdentityLost { dir: dir.to_owned() });
         }
-        self.engine.allow_elections();
         Ok(())
+    }
+
+    /// Whether the newest membership in the log has this member as a voter, with this very disk.
+    async fn is_voter(&self) -> Result<bool, StartError> {
+        let (membership, own) = (self.engine.membership().await?, &self.own);
+        let is_own = |known: &Peer| known.dir_id == own.peer.dir_id || known.dir_id.is_zero();
+        Ok(membership.voter_ids().any(|id| id == own.node_id)
+            && membership.get_node(&own.node_id).is_some_and(is_own))
     }
 
     /// Makes a new quorum of one, or takes the lead of the one that is there, without waiting for an election timeout.
     async fn lead_alone(&self, dir: PathBuf) -> Result<(), StartError> {
         if !self.engine.is_initialised().await? {
+            self.engine.allow_elections();
             return self.engine.initialise(vec![self.own.clone()]).await;
         }
         let voters = self.voter_ids();
-        if voters != [self.own.node_id] {
-            let found = format!("its voters are {voters:?}");
+        if voters != [self.own.node_id] || !self.is_voter().await? {
+            let found =
+                format!("its voters are {voters:?}, each with the disk that it joined with");
             return Err(StartError::NotAMember { dir, node_id: self.node_id, found });
         }
+        self.engine.allow_elections();
         self.engine.elect().await
     }
 
@@ -358,6 +356,16 @@ impl Quorum {
     pub fn hears_leader(&self) -> bool {
         let silence_max = self.election_timeout * LEADER_SILENCE_MAX;
         self.heard.lock().is_some_and(|heard| heard.elapsed() < silence_max)
+    }
+
+    /// Whether this member leads with a majority, or hears a leader.
+    pub fn is_led(&self) -> bool {
+        let leadership = *self.leadership.borrow();
+        match leadership {
+            Leadership::Following { .. } => self.hears_leader(),
+            Leadership::Leading { .. } => self.is_confirmed(),
+            Leadership::Undecided | Leadership::Stopped => false,
+        }
     }
 
     /// Where the other members reach `node_id`, if it is one.

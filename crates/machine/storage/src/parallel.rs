@@ -29,12 +29,15 @@ pub(crate) fn in_parallel<T: Sync, R: Send>(
     std::thread::scope(|scope| {
         let start = |items| {
             let named = std::thread::Builder::new().name("log-worker".to_owned());
-            named.spawn_scoped(scope, move || share_of(items, work))
+            // A lack of threads is no failure of the disk.
+            named.spawn_scoped(scope, move || share_of(items, work)).map_err(|_| items)
         };
-        let started = items.chunks(share).map(start).collect::<io::Result<Vec<_>>>()?;
         let mut done = Vec::with_capacity(items.len());
-        for worker in started {
-            done.extend(worker.join().map_err(|_| io::Error::other("a thread panicked"))?);
+        for started in Vec::from_iter(items.chunks(share).map(start)) {
+            done.extend(match started {
+                Ok(worker) => worker.join().map_err(|_| io::Error::other("a thread panicked"))?,
+                Err(items) => share_of(items, work),
+            });
         }
         Ok(done)
     })

@@ -300,6 +300,7 @@ fn start_threads(
     for (number, event_loop) in event_loops.into_iter().enumerate() {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(StartError::Threads)?;
+        runtime.spawn(thalweg_inline::keep_spare_thread());
         let accept = accept.take();
         let spawned =
             std::thread::Builder::new().name(format!("kafka-{number}")).spawn(move || {

@@ -1,24 +1,30 @@
 //! How a node opens connections to other nodes.
 
 use std::io;
-use std::sync::Arc;
+use std::net::{Shutdown, SocketAddr};
+use std::os::fd::AsFd as _;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use thalweg_tls::Role;
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 use tower::BoxError;
 
 use crate::channel::{InvalidEndpoint, address_of, connected_by, tuned, uri};
+use crate::names::{Stale, look_up};
 use crate::nodes::NodeTls;
 use crate::simulation::{self, Io};
 use crate::traffic::{Meter, Purpose, Traffic};
-use crate::watched::Watched;
+use crate::watched::{Watched, Watcher};
 
 /// A name may still point to an address that nobody has any more, where nothing answers. So the first attempts are short, and each looks the
 /// name up again. The last one has the rest of the caller's time.
 const EARLY_ATTEMPTS: [Duration; 2] = [Duration::from_secs(1); 2];
+
+/// Between two look-ups for a connection to a stale address.
+const RECHECK_PAUSE: Duration = Duration::from_secs(1);
 
 /// Opens connections to other nodes. The default opens plain ones, which a [`simulation`] takes over. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -71,9 +77,41 @@ pub(crate) async fn plain(address: &str) -> io::Result<Box<dyn Io>> {
     if let Some(dial) = simulation::dial() {
         return dial(address.to_owned()).await;
     }
-    let socket = persistently(|| TcpStream::connect(address)).await?;
+    persistently(|| connect(address)).await
+}
+
+async fn connect(address: &str) -> io::Result<Box<dyn Io>> {
+    let parts = address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
+    let (host, port) = parts.ok_or(io::ErrorKind::InvalidInput)?;
+    let found = look_up(host, Stale::Serves).await?;
+    let addresses = Vec::from_iter(found.addresses.iter().map(|it| SocketAddr::new(*it, port)));
+    let socket = TcpStream::connect(&addresses[..]).await?;
     socket.set_nodelay(true)?;
-    Ok(Box::new(socket))
+    if !found.is_stale {
+        return Ok(Box::new(socket));
+    }
+    let handle = Arc::new(std::net::TcpStream::from(socket.as_fd().try_clone_to_owned()?));
+    tokio::spawn(close_if_moved(host.to_owned(), Arc::downgrade(&handle)));
+    Ok(Box::new(Watched { io: socket, watcher: handle }))
+}
+
+/// A second handle that only lives as long as its connection.
+impl Watcher for Arc<std::net::TcpStream> {}
+
+/// Another node may have the stale address. A channel would then stay with that node for ever.
+async fn close_if_moved(host: String, socket: Weak<std::net::TcpStream>) {
+    while socket.strong_count() > 0 {
+        if let Ok(found) = look_up(&host, Stale::Refused).await
+            && let Some(socket) = socket.upgrade()
+        {
+            if !socket.peer_addr().is_ok_and(|peer| found.addresses.contains(&peer.ip())) {
+                // It may have closed already.
+                let _ = socket.shutdown(Shutdown::Both);
+            }
+            return;
+        }
+        sleep(RECHECK_PAUSE).await;
+    }
 }
 
 async fn persistently<F: Future>(mut attempt: impl FnMut() -> F) -> F::Output {
@@ -87,9 +125,20 @@ async fn persistently<F: Future>(mut attempt: impl FnMut() -> F) -> F::Output {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::{Instant, sleep};
+    use tokio::time::Instant;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_connection_to_a_stale_address_ends_if_the_name_has_moved() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        for (host, has_moved) in [("127.0.0.1", false), ("127.0.0.2", true)] {
+            let socket = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            let socket = Arc::new(socket);
+            close_if_moved(host.to_owned(), Arc::downgrade(&socket)).await;
+            assert_eq!(io::Write::write(&mut &*socket, b"x").is_err(), has_moved);
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_silent_address_costs_a_second_and_a_slow_one_is_still_reached() {

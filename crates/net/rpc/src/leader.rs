@@ -10,6 +10,8 @@
 //!  anything else               ──► the answer
 //! ```
 //!
+//! When no node has answered the caller's heartbeats for longer than an election takes, calls that a client waits for fail at once.
+//!
 //! It replaces a [`Channel`] under a generated client. It looks only at the start of a response: if a stream breaks later, its reader must
 //! open it again.
 
@@ -25,7 +27,7 @@ use http_body_util::{BodyExt as _, Full};
 use parking_lot::Mutex;
 use thalweg_tls::Role;
 use thalweg_types::{ErrorCode, Outcome};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::body::Body;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -44,11 +46,30 @@ const CHANNELS_MAX: usize = 32;
 /// A call given up sooner says nothing about the node that was asked.
 const SILENCE_MIN: Duration = Duration::from_millis(200);
 
+/// Longer than an election takes, even on a busy machine.
+const ELECTION_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// For a call that any node can answer, while there is no leader.
+const BRIEF_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// What a method does while there is no leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Leaderless {
+    /// It keeps trying, and its answer shows that there is a leader again.
+    Probes,
+    /// It keeps trying.
+    Waits,
+    /// It tries for a moment, because any node can answer it.
+    TriesBriefly,
+    Fails,
+}
+
 /// How calls are tried.
 #[derive(Debug, Clone, Copy)]
 pub struct LeaderOptions {
     /// Whether the method of this path (`/package.Service/Method`) may be carried out twice without harm.
     pub repeatable: fn(&str) -> bool,
+    pub leaderless: fn(&str) -> Leaderless,
     /// Longest time for a call that does not come with a time of its own.
     pub call_time_max: Duration,
     /// Longest time for one try of a call that may be repeated: then another node is asked.
@@ -62,6 +83,7 @@ impl Default for LeaderOptions {
     fn default() -> Self {
         Self {
             repeatable: |_| false,
+            leaderless: |_| Leaderless::Waits,
             call_time_max: Duration::from_secs(15),
             try_time_max: Duration::from_secs(2),
             wait_first: Duration::from_millis(50),
@@ -88,6 +110,8 @@ struct Several {
     /// Those that it began with.
     endpoints: Vec<String>,
     known: Mutex<Known>,
+    /// When the oldest probe began that has had no answer.
+    probed_since: Mutex<Option<Instant>>,
 }
 
 #[derive(Debug)]
@@ -134,7 +158,8 @@ impl LeaderChannel {
             channels.insert(endpoint.clone(), dialer.channel(endpoint, Role::Controller)?);
         }
         let known = Mutex::new(Known { current, round: endpoints.clone(), next: 0, channels });
-        Ok(Self(Kind::Several(Arc::new(Several { dialer, options, endpoints, known }))))
+        let several = Several { dialer, options, endpoints, known, probed_since: Mutex::default() };
+        Ok(Self(Kind::Several(Arc::new(several))))
     }
 
     /// Asks these too from now on, instead of those that it learnt before. The first ones stay, because they may be other names of the same nodes.
@@ -143,6 +168,11 @@ impl LeaderChannel {
         let new = endpoints.iter().filter(|endpoint| !several.endpoints.contains(endpoint));
         let round = several.endpoints.iter().chain(new.take(CHANNELS_MAX / 2));
         several.known.lock().round = round.cloned().collect();
+    }
+
+    /// False for a channel to a single node that lives and dies with the caller.
+    pub fn can_be_lost(&self) -> bool {
+        matches!(self.0, Kind::Several(_))
     }
 
     /// How this node reaches the controllers, and so how it reaches all other nodes.
@@ -184,7 +214,31 @@ impl Service<Request<Body>> for LeaderChannel {
 }
 
 impl Several {
+    /// The error for a call that is not tried, or not tried again.
+    fn no_quorum(&self) -> Option<Error> {
+        let silence = self.probed_since.lock().map(|at| at.elapsed());
+        let message = format!(
+            "no controller has been active for {} s: the controllers have no quorum, or this node \
+             cannot reach them. Metadata cannot change until then; run `thalweg doctor`",
+            silence.filter(|time| *time >= ELECTION_TIME_MAX)?.as_secs()
+        );
+        Some(Error::new(ErrorCode::NotController, message).not_applied())
+    }
+
     async fn call(&self, request: Request<Body>) -> Response<Body> {
+        let leaderless = (self.options.leaderless)(request.uri().path());
+        if leaderless == Leaderless::Probes {
+            self.probed_since.lock().get_or_insert_with(Instant::now);
+        }
+        match self.no_quorum().filter(|_| leaderless == Leaderless::TriesBriefly) {
+            Some(error) => timeout(BRIEF_TIME_MAX, self.try_in_turn(request, leaderless))
+                .await
+                .unwrap_or_else(|_| refusal(error)),
+            None => self.try_in_turn(request, leaderless).await,
+        }
+    }
+
+    async fn try_in_turn(&self, request: Request<Body>, leaderless: Leaderless) -> Response<Body> {
         let (parts, body) = request.into_parts();
         let body = match collect(body).await {
             Ok(body) => body,
@@ -196,6 +250,10 @@ impl Several {
         let mut wait = self.options.wait_first;
         let (mut tries, mut earlier) = (0, None::<String>);
         loop {
+            // An earlier try with an unknown outcome does not matter, because only a call that may be repeated gets here after one.
+            if let Some(error) = self.no_quorum().filter(|_| leaderless == Leaderless::Fails) {
+                return refusal(error);
+            }
             let target = self.known.lock().current.clone();
             let until =
                 if repeatable { end.min(Instant::now() + self.options.try_time_max) } else { end };
@@ -205,7 +263,10 @@ impl Several {
             given_up.since = None;
             drop(given_up);
             let (hint, mut error) = match tried {
-                Tried::Answered(response) => return response,
+                Tried::Answered(response) => {
+                    self.probed_since.lock().take_if(|_| leaderless == Leaderless::Probes);
+                    return response;
+                }
                 Tried::Elsewhere { hint, error } => (hint, error),
                 Tried::Unknown(error) if repeatable => (None, error),
                 Tried::Unknown(error) => return refusal(error),

@@ -6,6 +6,7 @@
 //! * [`Server`] and [`ServerHandle`]: a tuned server on TCP or in memory, around the [`stack`] of layers every call passes;
 //! * [`channel`], [`channel_tls`] and [`channel_in_memory`]: the same tuning from the calling side;
 //! * [`Dialer`] and [`nodes`]: how nodes reach each other, plain or with mutual TLS, and which role may call what;
+//! * [`names`]: their addresses, also while the name server is slow;
 //! * [`LeaderChannel`]: a channel to several nodes of which one decides;
 //! * [`slices`]: answers whose payload is not copied on its way;
 //! * [`frames`]: a stream of messages in both directions without HTTP/2, on a server's port;
@@ -31,6 +32,7 @@ mod leader;
 mod limits;
 mod link;
 mod memory;
+pub mod names;
 pub mod nodes;
 mod proxied;
 mod rate;
@@ -51,7 +53,7 @@ pub use context::{
 pub use deadline::{Deadline, deadline_of};
 pub use dialer::Dialer;
 pub use error::{Error, LeaderHint, RECORD_MESSAGES_MAX, RecordError};
-pub use leader::{InvalidEndpoints, LeaderChannel, LeaderOptions};
+pub use leader::{InvalidEndpoints, LeaderChannel, LeaderOptions, Leaderless};
 pub use limits::{
     HEADER_LIST_BYTES_MAX, MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, STREAMS_PER_CONNECTION_MAX,
     request_memory_bytes,

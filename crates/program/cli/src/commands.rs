@@ -47,6 +47,9 @@ pub(crate) fn run(cli: Cli) -> ExitCode {
             thalweg_node::run(Service::Standalone, node.layers(), node.common.print_config)
         }
         Command::Dev(arguments) => dev::run(&arguments),
+        Command::Controller(node) if node.force_quorum => {
+            thalweg_node::force_quorum(node.layers(), node.accept_data_loss)
+        }
         Command::Controller(node) => {
             thalweg_node::run(Service::Controller, node.layers(), node.common.print_config)
         }

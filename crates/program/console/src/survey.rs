@@ -32,7 +32,7 @@ use orders::Orders;
 use rates::Rates;
 pub(crate) use rates::Traffic;
 pub(crate) use readers::Readers;
-pub(crate) use replicas::{OfBroker, Replicas, Standing, is_unwritable};
+pub(crate) use replicas::{OfBroker, Replicas, Standing};
 pub(crate) use story::{Event, Filling, Repair, Story};
 
 /// Between rounds, while a page is open.

@@ -1,5 +1,6 @@
 //! Gathers the state of a running cluster through a gateway.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -8,7 +9,9 @@ use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_proto::mirror::v1::mirror_client::MirrorClient;
 use thalweg_proto::mirror::v1::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 use thalweg_proto::security::v1::security_client::SecurityClient;
-use thalweg_proto::security::v1::{ListUsersRequest, Mode, WhoAmIRequest};
+use thalweg_proto::security::v1::{
+    AuditEvent, ListAuditEventsRequest, ListUsersRequest, Mode, WhoAmIRequest,
+};
 use thalweg_proto::stubs::Transport;
 use tonic::Status;
 
@@ -20,6 +23,14 @@ const TOPICS_PER_CALL: usize = 1_000;
 /// The other findings must not wait for a controller that has just vanished.
 const CONTROLLER_WAIT_MAX: Duration = Duration::from_secs(5);
 const SILENT_CONTROLLER: &str = "the active controller did not respond in time";
+
+/// The audit log may be among the partitions that are offline.
+const AUDIT_WAIT_MAX: Duration = Duration::from_secs(1);
+const OUTAGES_MAX: u32 = 10_000;
+const DAY_MS: i64 = 86_400_000;
+
+/// Two nodes that record one outage see it begin within this time.
+const SAME_OUTAGE_MS: i64 = 3_000;
 
 /// The inputs of all checks. Where the cluster could not answer, a field holds the reason instead.
 #[derive(Debug)]
@@ -47,6 +58,8 @@ pub struct Facts {
     /// Reassignments that were in progress in both samples.
     pub moves: Vec<Watched>,
     pub watched_for: Duration,
+    /// Of the last day, the newest first. Empty also if the audit log cannot be read.
+    pub outages: Vec<AuditEvent>,
 }
 
 impl Facts {
@@ -79,7 +92,7 @@ pub async fn gather(
         tokio::time::sleep(watch).await;
     }
     let cluster = admin.describe_cluster(proto::DescribeClusterRequest {}).await?.into_inner();
-    let quorum = admin.describe_quorum(proto::DescribeQuorumRequest {}).await;
+    let quorum = quorum(admin).await;
     let features =
         admin.describe_features(proto::DescribeFeaturesRequest {}).await?.into_inner().features;
     let asked_at = tokio::time::Instant::now();
@@ -94,9 +107,10 @@ pub async fn gather(
         let second_bytes = added_bytes(&storage, &second);
         Some(Watched { first, second, first_bytes, second_bytes })
     });
-    let has_controller = quorum.as_ref().is_ok_and(|it| it.get_ref().leader_id.is_some());
+    let has_controller = quorum.as_ref().is_ok_and(|it| it.leader_id.is_some());
     let balance = async { if has_controller { balance(admin).await } else { None } };
-    let (balance, mirrors) = tokio::join!(balance, mirrors(mirror, &features));
+    let (balance, mirrors, outages) =
+        tokio::join!(balance, mirrors(mirror, &features), outages(security, storage.now_ms));
     let bucket = bucket(admin, &features).await;
     let (topics, view) = topics_with_moves(admin).await?;
     Ok(Facts {
@@ -104,14 +118,12 @@ pub async fn gather(
         balance,
         bucket,
         mirrors,
+        outages,
         cluster,
         topics,
         view: view.settled(security).await,
         acls: acls(security).await,
-        quorum: match quorum {
-            Ok(quorum) => Ok(quorum.into_inner()),
-            Err(status) => Err(thalweg_rpc::Error::from(status).message),
-        },
+        quorum,
         features,
         storage,
         now_ms,
@@ -124,6 +136,20 @@ pub async fn gather(
 fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+}
+
+async fn quorum(
+    admin: &mut AdminClient<impl Transport>,
+) -> Result<proto::DescribeQuorumResponse, String> {
+    let call = admin.describe_quorum(proto::DescribeQuorumRequest {});
+    let silent = "none has responded in time, so they may have no quorum";
+    match tokio::time::timeout(CONTROLLER_WAIT_MAX, call).await.or(Err(silent))? {
+        Ok(described) => Ok(described.into_inner()),
+        Err(status) => {
+            let message = thalweg_rpc::Error::from(status).message;
+            Err(message.trim_end_matches("; run `thalweg doctor`").to_owned())
+        }
+    }
 }
 
 async fn moves(
@@ -188,6 +214,25 @@ async fn mirrors(
         Ok(described) => Ok(described.into_inner()),
         Err(status) => Err(thalweg_rpc::Error::from(status).message),
     }
+}
+
+async fn outages(security: &mut SecurityClient<impl Transport>, now_ms: i64) -> Vec<AuditEvent> {
+    let request = ListAuditEventsRequest {
+        since_ms: now_ms - DAY_MS,
+        kinds: vec!["outage".to_owned()],
+        page_size: OUTAGES_MAX,
+        ..Default::default()
+    };
+    let listed = tokio::time::timeout(AUDIT_WAIT_MAX, security.list_audit_events(request)).await;
+    let mut events =
+        listed.ok().and_then(Result::ok).map(|it| it.into_inner().events).unwrap_or_default();
+    events.sort_by_key(|event| Reverse(event.time_ms));
+    events.dedup_by(|one, other| {
+        one.node != other.node
+            && one.action == other.action
+            && other.time_ms - one.time_ms < SAME_OUTAGE_MS
+    });
+    events
 }
 
 async fn acls(security: &mut SecurityClient<impl Transport>) -> Option<Result<Mode, String>> {

@@ -14,6 +14,8 @@ mod security;
 mod tests;
 mod transactions;
 
+use thalweg_notation::amounts::{age, counted};
+
 use crate::facts::Facts;
 use crate::finding::{Finding, NAMED_MAX};
 
@@ -31,6 +33,7 @@ pub fn judge(facts: &Facts) -> Vec<Finding> {
     mirrors::judge(facts, &mut findings);
     balance::judge(facts, &mut findings);
     security::judge(facts, &mut findings);
+    findings.extend(outages(facts));
     findings
 }
 
@@ -38,6 +41,22 @@ pub fn judge(facts: &Facts) -> Vec<Finding> {
 fn unseen(facts: &Facts) -> Option<Finding> {
     let what = format!("not all topics were checked: {}", facts.view.gap("topics")?);
     Some(Finding::warning("permissions", what, "run this as a user with Describe on every topic"))
+}
+
+/// A note, because they are over.
+fn outages(facts: &Facts) -> Option<Finding> {
+    let newest = facts.outages.first()?;
+    let what = format!(
+        "{} in the last day; {} ago, {}",
+        counted(facts.outages.len(), "outage"),
+        age(Some((facts.storage.now_ms - newest.time_ms).max(0))),
+        newest.detail
+    );
+    Some(Finding::note(
+        "outages",
+        what,
+        "see `thalweg audit list --since 1d --kind outage,cluster`",
+    ))
 }
 
 /// Some names, and how many more there are.

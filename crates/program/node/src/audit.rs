@@ -1,13 +1,16 @@
 //! A node's part in the audit log.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use thalweg_audit::{Writer, WriterParts};
-use thalweg_controller_client::ControllerClient;
+use thalweg_broker::Broker;
+use thalweg_controller_client::{ControllerClient, NodeSession};
 use thalweg_metadata_feed::Feed;
 use thalweg_routes::{BrokerPort, RoutedBrokers, RoutedOptions};
 use thalweg_rpc::LeaderChannel;
 use thalweg_settings::Service;
+use thalweg_types::NodeId;
 
 use super::machine::Machine;
 
@@ -36,6 +39,19 @@ pub(super) fn start(
     let parts =
         WriterParts { node, chain_id: machine.random.next_u64(), feed, controller, brokers };
     Writer::start(machine.audit.clone(), parts)
+}
+
+/// For [`Writer::with_history`].
+pub(super) fn outage(session: &Arc<NodeSession>) -> impl Fn() -> Option<BTreeSet<NodeId>> + use<> {
+    let (is_without_quorum, session) = (session.without_quorum(), Arc::downgrade(session));
+    move || Some(session.upgrade().filter(|_| is_without_quorum())?.pings().unreachable())
+}
+
+pub(super) fn outage_of_broker(
+    broker: &Arc<Broker>,
+) -> impl Fn() -> Option<BTreeSet<NodeId>> + use<> {
+    let (is_without_quorum, broker) = (broker.without_quorum(), Arc::downgrade(broker));
+    move || Some(broker.upgrade().filter(|_| is_without_quorum())?.pings().unreachable())
 }
 
 /// For a node that has no other routes to the brokers to share.

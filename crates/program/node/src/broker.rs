@@ -122,7 +122,12 @@ impl Composition for Broker {
         let kafka =
             kafka.serve(kafka::options(&settings.broker.kafka), backend, &feed, &machine)?;
         let node = format!("broker-{}", broker.node_id());
-        let audit = audit::start(&machine, node, &feed, &controller, brokers);
+        let audit = audit::start(&machine, node, &feed, &controller, brokers).with_history(
+            broker.node_id(),
+            &feed,
+            audit::outage_of_broker(&broker),
+        );
+        machine.check_metadata_unless(&feed, broker.without_quorum());
         Operations::started(&machine);
         Ok(Self {
             stand_ins: StandIns::start(settings, &feed, &controller),

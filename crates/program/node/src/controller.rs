@@ -16,8 +16,9 @@ use thalweg_auth::scram::{ITERATIONS_DEFAULT, credential_from_password};
 use thalweg_controller::{ControllerOptions, Handle, Voter};
 use thalweg_metadata_core::access::FirstUser;
 use thalweg_metadata_core::{Balancing, StaticConfigs};
+use thalweg_rpc::nodes::NodeTls;
 use thalweg_rpc::{Dialer, Routes, Server, ServerHandle, ServerOptions};
-use thalweg_settings::{InternalTls, Loaded, SecretError, SecretSource, Service, Settings, Source};
+use thalweg_settings::{InternalTls, Loaded, SecretError, SecretSource, Service, Source};
 use thalweg_types::{NodeId, ScramMechanism};
 use tokio::net::TcpListener;
 
@@ -55,13 +56,9 @@ impl Composition for Controller {
         announce("internal", listener.local_addr()?)?;
         operations.announce(announce)?;
 
-        let configs = StaticConfigs::new(loaded.broker_configs())?;
-        let mut options =
-            one_of_the_voters(settings, options(loaded, metadata, &machine, configs)?);
+        let mut options = voter_options(loaded, metadata, &machine, nodes.as_ref())?;
         options.accepts_credentials = settings.security.internal == InternalTls::Require
             || address.ip().to_canonical().is_loopback();
-        options.quorum.fingerprint = nodes.as_ref().map(|tls| tls.node().identity().fingerprint);
-        options.dialer = Dialer::new(nodes.clone());
         let controller = thalweg_controller::Controller::start(options).await?;
         machine.check_quorum(controller.standing());
         balancer_metrics::register(controller.balancer(), &machine.registry);
@@ -143,7 +140,17 @@ fn balancing(loaded: &Loaded) -> Balancing {
     }
 }
 
-fn one_of_the_voters(settings: &Settings, options: ControllerOptions) -> ControllerOptions {
+/// What one of several voters needs.
+pub(super) fn voter_options(
+    loaded: &Loaded,
+    metadata: PathBuf,
+    machine: &Machine,
+    nodes: Option<&NodeTls>,
+) -> Result<ControllerOptions, StartError> {
+    let (settings, configs) = (&loaded.settings, StaticConfigs::new(loaded.broker_configs())?);
+    let mut options = options(loaded, metadata, machine, configs)?;
+    options.quorum.fingerprint = nodes.map(|tls| tls.node().identity().fingerprint);
+    options.dialer = Dialer::new(nodes.cloned());
     let own = settings.controller.node_id;
     let voter = |voter: &thalweg_settings::Voter| Voter {
         node_id: u64::try_from(voter.node_id).unwrap_or_default(),
@@ -153,5 +160,5 @@ fn one_of_the_voters(settings: &Settings, options: ControllerOptions) -> Control
     // The settings are refused unless this node is one of the voters.
     let is_own = |voter: &&Voter| u64::try_from(own).is_ok_and(|own| voter.node_id == own);
     let endpoint = voters.iter().find(is_own).map(|voter| voter.endpoint.clone());
-    options.one_of(NodeId(own), endpoint.unwrap_or_default(), voters)
+    Ok(options.one_of(NodeId(own), endpoint.unwrap_or_default(), voters))
 }

@@ -98,7 +98,9 @@ impl Composition for Coordinator {
             &feed,
             &controller,
             audit::routed_brokers(&feed, &controller),
-        );
+        )
+        .with_history(registered.node_id, &feed, audit::outage(&session));
+        machine.check_metadata_unless(&feed, session.without_quorum());
         Operations::started(&machine);
         Ok(Self { kafka, internal, coordinator, session, audit, operations })
     }

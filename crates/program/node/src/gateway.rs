@@ -45,7 +45,7 @@ use super::node::{Announce, Composition};
 use super::nodes;
 use super::operations::Operations;
 use super::rack_metrics;
-use super::unwritable::watch_partitions;
+use super::unwritable::{check_leaders, watch_partitions};
 
 /// How long a stopping gateway waits for the controllers to unregister it. Otherwise its session expires by itself.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(3);
@@ -112,7 +112,10 @@ impl Composition for Gateway {
         let session = Arc::new(NodeSession::start(client.clone(), feed.clone(), options));
         let registered = session.registered().await.map_err(StartError::Registration)?;
         let node = format!("gateway-{}", registered.node_id);
-        let audit = audit::start(&machine, node, &feed, &client, Arc::clone(&brokers) as _);
+        let audit = audit::start(&machine, node, &feed, &client, Arc::clone(&brokers) as _)
+            .with_history(registered.node_id, &feed, audit::outage(&session));
+        machine.check_metadata_unless(&feed, session.without_quorum());
+        check_leaders(&machine.readiness, &feed, &session);
         machine.check_session(&session);
         let _watching = watch_partitions(&machine.readiness, &feed, Arc::clone(&brokers) as _);
         super::clock::check_gateway(&machine, &feed);
@@ -287,7 +290,7 @@ pub(super) async fn serve(
         } else {
             machine.policy.clone()
         }),
-        connections_max: grpc.connections_max,
+        connections_max: machine.open_files.connections_max("gRPC", grpc.connections_max),
         connections_per_ip_max: grpc.connections_per_ip_max,
         room: machine.room.clone(),
         calls_max: grpc.calls_max,

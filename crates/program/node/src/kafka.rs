@@ -104,7 +104,9 @@ impl Listeners {
         let accepts_secrets = move |caller: &_| logins.accepts_secrets(caller);
         let authorizer = machine.authorizer(feed);
         let quotas = KafkaQuotas(authorizer.meters().clone());
-        let options = ListenerOptions { quotas: Some(Arc::new(quotas)), ..options };
+        let connections_max = machine.open_files.connections_max("Kafka", options.connections_max);
+        let options =
+            ListenerOptions { quotas: Some(Arc::new(quotas)), connections_max, ..options };
         let backend = Gate::new(backend, authorizer, accepts_secrets);
         let acceptor = machine.tls_acceptor(Application::Kafka, options.connections_max);
         let with_login = machine.policy.clone().with_login(options.connections_max);

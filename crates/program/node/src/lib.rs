@@ -25,6 +25,7 @@ mod data_dir;
 #[cfg_attr(not(target_os = "linux"), path = "edge/absent.rs")]
 mod edge;
 mod error;
+mod force_quorum;
 mod gateway;
 mod gateway_memory;
 mod http_api;
@@ -35,6 +36,7 @@ mod logins;
 mod machine;
 mod node;
 mod nodes;
+mod open_files;
 mod operations;
 mod private;
 pub mod process;
@@ -48,6 +50,7 @@ mod unwritable;
 
 pub use data_dir::{DataDirError, LOGS_DIR, METADATA_DIR};
 pub use error::StartError;
+pub use force_quorum::force_quorum;
 pub use node::{Announce, Node};
 pub use nodes::load_node_tls;
 pub use process::run;

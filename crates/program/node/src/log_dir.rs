@@ -12,8 +12,6 @@ use super::data_dir::{self, DataDirError};
 use super::error::StartError;
 use super::machine::Machine;
 
-const SEGMENT_FILES_MOST: usize = 8_192;
-
 /// Two indexes of a segment of 1 GiB with the default `index.interval.bytes`.
 const INDEX_BYTES_LEAST: usize = 4 << 20;
 
@@ -40,7 +38,7 @@ pub(super) async fn open(
     options.bypass_bytes_min = u64::try_from(settings.broker.journal.bypass_bytes_min).ok();
     options.reserve = reserve(settings);
     options.ballast_bytes = machine.ballast_bytes;
-    options.segment_files_max = segment_files_max(machine.open_files_max);
+    options.segment_files_max = machine.open_files.segment_files_max();
     let opened = tokio::task::spawn_blocking(move || LogDir::open(options)).await;
     let log_dir =
         opened.map_err(io::Error::other)?.map_err(|error| DataDirError::not_opened(logs, error))?;
@@ -59,12 +57,6 @@ pub(super) async fn open(
 /// Follows the budget for reads, which shrinks with a container's memory limit.
 fn index_bytes_max(read_cache_bytes_max: u64) -> usize {
     usize::try_from(read_cache_bytes_max / 8).unwrap_or(usize::MAX).max(INDEX_BYTES_LEAST)
-}
-
-/// At worst, segments take half of the open-file limit, with two descriptors each. More than a few thousand would bring no gain.
-fn segment_files_max(open_files_max: Option<u64>) -> usize {
-    let share = open_files_max.unwrap_or(u64::MAX) / 4;
-    usize::try_from(share).unwrap_or(usize::MAX).min(SEGMENT_FILES_MOST)
 }
 
 fn reserve(settings: &Settings) -> Reserve {

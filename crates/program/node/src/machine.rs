@@ -4,7 +4,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use thalweg_access::{Authorizer, ClusterUsers};
 use thalweg_audit::Recorder;
 use thalweg_broker::Broker;
@@ -26,23 +25,11 @@ use tokio::sync::watch;
 use super::error::StartError;
 use super::gateway_memory::{self, Shares};
 use super::logins;
+use super::open_files::OpenFiles;
 use super::secrecy::Secrecy;
 
 /// How long a node for tests waits for the open calls of clients that a test has left behind.
 pub(super) const DEV_DRAIN_TIME_MAX: Duration = Duration::from_millis(50);
-
-/// macOS has no hard limit on open files, but may refuse a soft limit above its `OPEN_MAX`. Linux always has a hard limit.
-const OPEN_FILES_WITHOUT_HARD_LIMIT: u64 = 10_240;
-
-/// Raises the open-file limit to its hard limit and returns it. The usual 1,024 exists only for programs that predate `poll`.
-fn raise_open_files() -> Option<u64> {
-    let limit = getrlimit(Resource::Nofile);
-    let wanted = limit.maximum.or_else(|| Some(limit.current?.max(OPEN_FILES_WITHOUT_HARD_LIMIT)));
-    match setrlimit(Resource::Nofile, Rlimit { current: wanted, ..limit }) {
-        Ok(()) => wanted,
-        Err(_) => limit.current,
-    }
-}
 
 /// The real environment: disks, clock and randomness.
 pub(super) struct Machine {
@@ -53,8 +40,7 @@ pub(super) struct Machine {
     pub(super) registry: Arc<Registry>,
     pub(super) readiness: Readiness,
     pub(super) audit: Recorder,
-    /// The limit on this process's open files and connections. `None` if there is no limit.
-    pub(super) open_files_max: Option<u64>,
+    pub(super) open_files: OpenFiles,
     pub(super) authenticator: Authenticator,
     /// For the Kafka and gRPC listeners.
     pub(super) policy: Policy,
@@ -115,7 +101,7 @@ impl Machine {
             tls,
             registry: Arc::new(registry),
             readiness,
-            open_files_max: raise_open_files(),
+            open_files: OpenFiles::raise(service),
             policy: logins::policy(settings, service, &authenticator),
             authenticator,
             watchers,
@@ -152,6 +138,15 @@ impl Machine {
 
     /// Adds the check that the cluster's metadata has arrived and is still being updated.
     pub(super) fn check_metadata(&self, feed: &Feed) {
+        self.check_metadata_unless(feed, || false);
+    }
+
+    /// Replaces that check for a node that has joined. Without a quorum its metadata is the latest, so it serves (R11).
+    pub(super) fn check_metadata_unless(
+        &self,
+        feed: &Feed,
+        is_without_quorum: impl Fn() -> bool + Send + Sync + 'static,
+    ) {
         // Not the feed itself, which ends with its last owner.
         let (applied, trouble) = (feed.changed(), feed.trouble());
         self.readiness.check_cluster("metadata", move || {
@@ -160,6 +155,7 @@ impl Machine {
                     "no controller responds: {trouble}; check that the controllers in \
                  cluster.controllers are running and reachable"
                 )),
+                (Some(_), _) if is_without_quorum() => Ok(()),
                 (Some(trouble), index) => {
                     Err(format!("updates stopped at index {index}: {trouble}"))
                 }
@@ -184,8 +180,9 @@ impl Machine {
                 is_active.into(),
             )]
         });
-        let needed = "a majority of controller.voters must be up and reach each other, and a \
-                      controller that joins them needs `thalweg cluster add-voter`";
+        let needed = "a majority of controller.voters must be up and reach each other. A \
+                      controller with a new id needs `thalweg cluster add-voter`, and if most have \
+                      lost their disks, a survivor needs `thalweg controller --force-quorum`";
         self.readiness.check_cluster("quorum", move || match standing.now() {
             Standing::Active | Standing::Following(_) => Ok(()),
             Standing::Undecided => Err(format!("no active controller is known: {needed}")),

@@ -51,6 +51,7 @@ fn load_and_serve(service: Service, layers: Layers, print_config: bool) -> Resul
     let Some(mut loaded) = load(service, layers, print_config)? else { return Ok(()) };
     adapt_if_stand_in(&mut loaded.settings)?;
     let runtime = runtime::Builder::new_multi_thread().enable_all().build()?;
+    runtime.spawn(thalweg_inline::keep_spare_thread());
     let outcome = runtime.block_on(serve(service, &loaded));
     // Any remaining task has already had its time to finish.
     runtime.shutdown_background();

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_controller_client::NodeSession;
 use thalweg_metadata_core::{Degradation, Endpoint, Image, Partition};
 use thalweg_metadata_feed::Feed;
 use thalweg_panics::essential;
@@ -39,6 +40,24 @@ pub(super) fn watch_partitions(
         }
     }));
     task
+}
+
+/// Adds the condition on the whole cluster that this gateway reaches every leader. Without a quorum, writes need every in-sync replica too.
+pub(super) fn check_leaders(readiness: &Readiness, feed: &Feed, session: &Arc<NodeSession>) {
+    let (feed, is_without_quorum) = (feed.clone(), session.without_quorum());
+    let session = Arc::downgrade(session);
+    readiness.check_whole("brokers", move || {
+        let mut hidden = session.upgrade().map(|it| it.pings().unreachable()).unwrap_or_default();
+        let (image, needs_isr) = (feed.image(), is_without_quorum());
+        hidden.retain(|id| {
+            partitions(&image)
+                .any(|it| it.leader == Some(*id) || (needs_isr && it.isr.contains(id)))
+        });
+        if hidden.is_empty() {
+            return Ok(());
+        }
+        Err(format!("a gateway cannot reach these brokers: {}", named(&image, &hidden)))
+    });
 }
 
 async fn only_broker_if_full(feed: &Feed, brokers: &dyn BrokerPort) -> Option<NodeId> {
@@ -93,7 +112,7 @@ pub(super) fn missing_brokers(image: &Image) -> BTreeSet<NodeId> {
 }
 
 fn unwritable(image: &Image) -> impl Iterator<Item = &Partition> {
-    partitions(image).filter(|it| it.leader.is_none() || it.isr.len() < it.min_isr as usize)
+    partitions(image).filter(|it| !it.takes_writes())
 }
 
 fn partitions(image: &Image) -> impl Iterator<Item = &Partition> {

@@ -15,6 +15,7 @@ use std::time::Duration;
 use thalweg_env::Clock;
 use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Feed;
+use thalweg_replication_core::Lease;
 use thalweg_routes::{BrokerPort, CoordinatorPort, Fetched, Verifier};
 use thalweg_rpc::Error;
 use thalweg_share::SharePartitionManager;
@@ -32,7 +33,6 @@ use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
 use crate::partition::{Condition, CoordinatorCondition, LineBudget, Partition, Pending};
 use crate::producer_budget::ProducerBudget;
-use crate::producer_ids::ProducerIds;
 use crate::replication::ReplicationService;
 use crate::schema_check::Schemas;
 use crate::strays::Strays;
@@ -54,7 +54,6 @@ pub struct Broker {
     pub(crate) controller: ControllerClient,
     pub(crate) verifier: Arc<dyn Verifier>,
     pub(crate) line_budget: LineBudget,
-    pub(crate) producer_ids: ProducerIds,
     pub(crate) producer_budget: Arc<ProducerBudget>,
     pub(crate) metrics: Metrics,
     pub(crate) log_dir: Arc<LogDir>,
@@ -127,9 +126,19 @@ impl Broker {
         self.log_dir.failure()
     }
 
+    /// Tells whether it goes on without a controller, because most brokers have none either (R11).
+    pub fn without_quorum(&self) -> impl Fn() -> bool + Send + Sync + use<> {
+        let hub = Arc::downgrade(&self.session.hub);
+        move || hub.upgrade().is_some_and(|hub| hub.lease.is_witnessed(hub.now()))
+    }
+
+    pub fn pings(&self) -> &thalweg_controller_client::Pings {
+        &self.session.pings
+    }
+
     /// Whether the controller has probably replaced this broker, and its metadata does not show that.
     pub(crate) fn is_left_behind(&self) -> bool {
-        !self.session.hub.has_lease()
+        self.session.hub.lease.at(self.session.hub.now()) == Lease::Ended
             && self.image().is_live(self.node_id)
             && self.session.pings.others_may_go_on()
     }
@@ -292,7 +301,8 @@ impl Broker {
 
     /// A producer id that was never handed out before.
     pub async fn new_producer_id(&self) -> Result<ProducerId, Error> {
-        self.producer_ids.next(&self.controller, self.node_id, self.broker_epoch).await
+        let ids = self.controller.take_producer_ids((self.node_id, self.broker_epoch), 1).await?;
+        Ok(ProducerId(ids.start))
     }
 
     /// Waits a limited time until this broker's partitions have applied the metadata up to `index` and all new logs exist.

@@ -160,6 +160,8 @@ pub enum AppendError {
     #[error("not enough in-sync replicas: {in_sync} in sync, min.insync.replicas is {required}")]
     NotEnoughReplicas { in_sync: usize, required: usize },
     #[error(transparent)]
+    NoQuorum(AppendRefusal),
+    #[error(transparent)]
     Batch(#[from] BatchError),
     #[error("clients cannot write to the internal topic {0}")]
     InternalTopic(String),
@@ -313,6 +315,7 @@ impl From<AppendRefusal> for AppendError {
                 let required = usize::try_from(required).unwrap_or(usize::MAX);
                 Self::NotEnoughReplicas { in_sync, required }
             }
+            AppendRefusal::NoQuorum { .. } => Self::NoQuorum(refusal),
         }
     }
 }
@@ -418,7 +421,7 @@ impl AppendError {
         match self {
             Self::Unknown(error) => error.code(),
             Self::NotLeading(error) => error.code(),
-            Self::NotEnoughReplicas { .. } | Self::SchemasUnavailable => {
+            Self::NotEnoughReplicas { .. } | Self::NoQuorum(_) | Self::SchemasUnavailable => {
                 ErrorCode::NotEnoughReplicas
             }
             // Every client retries this code with the same sequence. OUT_OF_ORDER_SEQUENCE_NUMBER is fatal to some.

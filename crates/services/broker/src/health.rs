@@ -1,7 +1,6 @@
-//! A broker's observations of its disk and of the other brokers. The controller evaluates them (R21).
+//! A broker's observations of its disk. The controller evaluates them, and its pings of the other brokers (R21).
 
 mod disk;
-mod pings;
 
 use std::sync::Arc;
 
@@ -11,7 +10,6 @@ use thalweg_types::NodeId;
 use crate::hosting::Hosted;
 pub use disk::DiskWait;
 pub(crate) use disk::DiskWatch;
-pub(crate) use pings::Pings;
 
 /// Ends the leaderships that a degraded broker has lost. Applying the metadata would do that too, but it waits for the disk (C6), and
 /// producers would wait with it.

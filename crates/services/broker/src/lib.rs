@@ -11,7 +11,7 @@
 //! | writes | `produce`, then `transactions`, then `append`, then `request_ids` |
 //! | the running broker | [`broker`], which holds all that is below |
 //! | background work | `tasks`, `replication`, `tiering`, `metadata_copy`, `producer_budget` |
-//! | reads and checks | [`fetch`], `schema_check`, `record_errors`, `admission`, `producer_ids` |
+//! | reads and checks | [`fetch`], `schema_check`, `record_errors`, `admission` |
 //! | observing | `metrics`, `log_events`, `health`, `compaction_report` |
 //! | partitions | `hosting` applies the metadata; `partition` is the critical section of one replica |
 //! | basics | [`error`], `options`, `trace`, `topic_metrics`, `disk_usage`, `queue_holds`, `blocking` |
@@ -62,7 +62,6 @@ mod options;
 mod partition;
 mod produce;
 mod producer_budget;
-mod producer_ids;
 mod queue_holds;
 mod record_errors;
 mod replication;

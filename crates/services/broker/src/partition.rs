@@ -510,11 +510,10 @@ impl PartitionInner {
     fn reached(&self, offsets: LogOffsets) -> Reached {
         let (durable_end, high_watermark) = (offsets.durable_end(), offsets.high_watermark());
         // R11: a leader that may have been replaced acknowledges only committed records.
-        if self.replica.surely_leads() {
-            Reached { durable_end, high_watermark, standing: high_watermark }
-        } else {
-            Reached { durable_end: high_watermark, high_watermark, standing: Offset::NONE }
-        }
+        let durable_end =
+            if self.replica.may_acknowledge_alone() { durable_end } else { high_watermark };
+        let standing = if self.replica.surely_leads() { high_watermark } else { Offset::NONE };
+        Reached { durable_end, high_watermark, standing }
     }
 
     /// The durability in the leader's registration; `None` if this broker does not lead.

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use thalweg_env::Clock;
-use thalweg_metadata_core::{Descent, Image};
+use thalweg_metadata_core::{Descent, Image, NodeRole};
 use thalweg_metadata_feed::Feed;
 use thalweg_replication_core::{Identity, Timing};
 use thalweg_routes::{BrokerPort, CoordinatorPort, Verifier};
@@ -27,20 +27,18 @@ use crate::admission::Admission;
 use crate::blocking::spawn_blocking;
 use crate::broker::Broker;
 use crate::configs::own_configs;
-use crate::health::Pings;
 use crate::hosting::Reconciler;
 use crate::log_events::LogEvents;
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
 use crate::partition::{Lease, LineBudget, PartitionHub};
 use crate::producer_budget::ProducerBudget;
-use crate::producer_ids::ProducerIds;
 use crate::replication::ReplicationService;
 use crate::schema_check::Schemas;
 use crate::share::BrokerHost;
 use crate::strays::Strays;
 use crate::tasks::{ControllerSession, Tasks};
-use thalweg_controller_client::{ControllerClient, Registered};
+use thalweg_controller_client::{ControllerClient, Pings, Registered};
 
 /// Time between two heartbeats while the broker waits to be unfenced.
 const UNFENCE_INTERVAL: Duration = Duration::from_millis(5);
@@ -136,7 +134,11 @@ impl Broker {
             feed: feed.clone(),
             events: Arc::clone(&events),
             hub: Arc::clone(&hub),
-            pings: Arc::new(Pings::new(options.session_timeout)),
+            pings: Arc::new(Pings::new(
+                NodeRole::Broker,
+                options.session_timeout,
+                options.return_timeout,
+            )),
             shutdown: Arc::default(),
             beat_now: Arc::default(),
         };
@@ -187,7 +189,6 @@ impl Broker {
             hosted: Arc::clone(&events.hosted),
             admission,
             replication: ReplicationService::new(hub, Arc::clone(&events.hosted), feed.clone()),
-            producer_ids: ProducerIds::default(),
             producer_budget,
             options,
             feed,

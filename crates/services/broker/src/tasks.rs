@@ -2,6 +2,7 @@
 
 mod abandoned_transactions;
 mod backups;
+mod confirmations;
 mod retention;
 mod session_stream;
 mod voters;
@@ -11,7 +12,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thalweg_controller_client::{Beat, BeatAnswer, ControllerClient, HeartbeatLog, Registered};
+use thalweg_controller_client::{
+    Beat, BeatAnswer, ControllerClient, HeartbeatLog, Pings, Registered,
+};
 use thalweg_env::Clock;
 use thalweg_metadata_core::{CHECKPOINT_LEVEL, HealthReport, Image, NodeRole, THALWEG_VERSION};
 use thalweg_metadata_feed::{Change, Feed, Subscription};
@@ -24,7 +27,7 @@ use tokio::task::JoinHandle;
 
 use crate::admission::Admission;
 use crate::blocking::blocking;
-use crate::health::{Pings, resign_when_replaced};
+use crate::health::resign_when_replaced;
 use crate::hosting::{Hosted, Reconciler};
 use crate::log_events::LogEvents;
 use crate::metadata_copy::MetadataCopy;
@@ -126,7 +129,7 @@ impl ControllerSession {
         Ok(answer)
     }
 
-    /// Resolves shortly after the lease has ended. Never resolves before the first confirmation.
+    /// Resolves shortly after the controller's lease has ended. Never resolves before the first confirmation.
     async fn lease_ended(&self) {
         match self.hub.lease.deadline() {
             Some(at) => {
@@ -173,7 +176,8 @@ impl Tasks {
         let hosted = Arc::clone(&reconciler.hosted);
         let log_dir = Arc::clone(&reconciler.log_dir);
         let copy = MetadataCopy::new(Arc::clone(&log_dir), Arc::clone(&session.events));
-        let following = follow(session.feed.subscribe(), copy, reconciler, progress);
+        let hub = Arc::clone(&session.hub);
+        let following = follow(session.feed.subscribe(), copy, reconciler, hub, progress);
         let disk_low = || session.events.disk_low();
         let interval = options.heartbeat_interval.min(options.return_timeout / RENEWALS);
         let flushing =
@@ -215,6 +219,7 @@ impl Tasks {
         ]);
         running.extend([
             spawn("the session with the controller", holding),
+            spawn("the task that pings brokers", confirmations::ask(session, reconciled.clone())),
             spawn("the task that flushes log start offsets", flushing),
             spawn("the task that stores the controllers' addresses", remembering),
         ]);
@@ -309,10 +314,6 @@ fn replicate(
     vec![
         spawn("the task that follows leaders", replication::follow_leaders(following)),
         spawn(
-            "the task that pings brokers",
-            Arc::clone(&session.pings).run(me, feed.clone(), controller.dialer().clone()),
-        ),
-        spawn(
             "the task that gives up leaderships",
             resign_when_replaced(me, feed.clone(), Arc::clone(hosted)),
         ),
@@ -343,6 +344,7 @@ async fn follow(
     mut changes: Subscription,
     mut copy: MetadataCopy,
     reconciler: Reconciler,
+    hub: Arc<PartitionHub>,
     progress: watch::Sender<LogIndex>,
 ) {
     let reconciler = Arc::new(reconciler);
@@ -362,6 +364,7 @@ async fn follow(
         };
         if let Some(change) = &change {
             image = Arc::clone(change.image());
+            confirmations::keep_promise(&hub, change).await;
         }
         if image.feature_level(THALWEG_VERSION) >= CHECKPOINT_LEVEL {
             reconciler.log_dir.let_checkpoint_grow();

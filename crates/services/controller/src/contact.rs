@@ -27,16 +27,10 @@ pub(crate) async fn observe(quorum: Weak<Quorum>, in_touch: watch::Sender<bool>)
         if let Some(quorum) = quorum.upgrade() {
             silent.log_changes(&quorum);
         }
-        let is_led = match *leadership.borrow_and_update() {
-            Leadership::Following { .. } => {
-                quorum.upgrade().is_some_and(|quorum| quorum.hears_leader())
-            }
-            Leadership::Leading { .. } => {
-                quorum.upgrade().is_some_and(|quorum| quorum.is_confirmed())
-            }
-            Leadership::Undecided => false,
-            Leadership::Stopped => return,
-        };
+        if *leadership.borrow_and_update() == Leadership::Stopped {
+            return;
+        }
+        let is_led = quorum.upgrade().is_some_and(|quorum| quorum.is_led());
         alone_since = if is_led { None } else { Some(alone_since.unwrap_or_else(Instant::now)) };
         let is_old = alone_since.is_some_and(|since| since.elapsed() >= ALONE_TIME_MAX);
         in_touch.send_if_modified(|published| {

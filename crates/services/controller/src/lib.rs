@@ -20,6 +20,7 @@
 //! | the cluster's time | `time` |
 //! | moving replicas | `balancing`, `server::balance` |
 //! | letting writes finish before partitions move | `drain` |
+//! | controllers that lose their disks | `server::lost_disks`, `force` |
 //! | unclean leader elections | `server::unclean` |
 
 mod balancing;
@@ -28,6 +29,7 @@ mod contact;
 mod drain;
 mod error;
 mod fingerprints;
+mod force;
 mod history;
 mod machine;
 mod reach;
@@ -39,6 +41,7 @@ mod transport;
 mod trash;
 
 pub use balancing::{BalancerFigures, BalancerState, BalancerWatch};
+pub use force::{ForceError, Forcing};
 #[cfg(feature = "fuzzing")]
 pub use server::fuzzing;
 pub use service::{Controller, ControllerOptions, Handle, Standing, StandingWatch, StartError};

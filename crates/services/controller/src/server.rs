@@ -6,6 +6,7 @@ mod features;
 pub mod fuzzing;
 mod hold;
 mod log_starts;
+mod lost_disks;
 mod mirrors;
 mod peers;
 mod quorum;

@@ -278,6 +278,12 @@ impl Controller {
         let ControllerOptions { random, clock, dialer, .. } = options;
         let env = ServerEnv { random, clock, time, dialer, brokers, callers, balance };
         let server = Server::new(calls, quorum_of_server, state, env, policy, in_touch, stop);
+        if !is_alone {
+            tokio::spawn(essential(
+                "the task that replaces lost disks",
+                server.replace_lost_disks(),
+            ));
+        }
         Ok(Handle { server, quorum, voters: options.voters, stopping, task })
     }
 }
@@ -306,7 +312,7 @@ impl Handle {
         RaftServer::new(self.server.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// Waits, without a timeout, until this controller belongs to a quorum with a known leader. Forms the quorum with the other voters if
+    /// Waits, without a timeout, until this controller is a voter of a quorum with a known leader. Forms the quorum with the other voters if
     /// there is none yet. The controller's services must be served meanwhile. After an error, shut the controller down.
     #[inline(never)]
     pub fn join(&self) -> BoxFuture<'_, Result<(), StartError>> {
@@ -314,8 +320,14 @@ impl Handle {
     }
 
     async fn form_and_await_leader(&self) -> Result<(), StartError> {
-        if !self.voters.is_empty() {
-            self.quorum.form(&self.voters).await?;
+        if !self.voters.is_empty()
+            && let Err(error) = self.quorum.form(&self.voters).await
+        {
+            return Err(self
+                .quorum
+                .contradiction()
+                .borrow()
+                .map_or_else(|| error.into(), StartError::from));
         }
         let mut leadership = self.quorum.leadership();
         let decided = leadership.wait_for(|now| *now != Leadership::Undecided).await;

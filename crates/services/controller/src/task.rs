@@ -78,6 +78,8 @@ pub(crate) struct DecisionTask {
     calls: mpsc::Receiver<QueuedDecision>,
     /// The epoch in which this node became active: it has applied all earlier entries and committed a new controller's first decision.
     active_epoch: Option<LogIndex>,
+    /// It has refused a call for lack of a majority, and has served none since.
+    is_unconfirmed: bool,
     /// The nodes' sessions, as tracked since this node became active.
     sessions: Sessions,
     clock: Arc<dyn Clock>,
@@ -164,8 +166,17 @@ impl DecisionTask {
     ) -> (DecisionQueue, Self) {
         let (sender, calls) = mpsc::channel(CALLS_WAITING_MAX);
         let sessions = Sessions::take_over(&Image::default(), session_timing, Moment(0));
-        let active =
-            Self { quorum, state, random, policy, calls, active_epoch: None, sessions, clock };
+        let active = Self {
+            quorum,
+            state,
+            random,
+            policy,
+            calls,
+            active_epoch: None,
+            is_unconfirmed: false,
+            sessions,
+            clock,
+        };
         (DecisionQueue(sender), active)
     }
 
@@ -241,7 +252,16 @@ impl DecisionTask {
         };
         if self.active_epoch == Some(epoch) {
             // An isolated leader may have stale metadata, so it must stop answering.
-            return if self.quorum.is_confirmed() { Ok(()) } else { Err(CallError::Unconfirmed) };
+            let was_unconfirmed =
+                std::mem::replace(&mut self.is_unconfirmed, !self.quorum.is_confirmed());
+            if self.is_unconfirmed {
+                return Err(CallError::Unconfirmed);
+            }
+            if was_unconfirmed {
+                // Its quorum is back. The nodes were refused meanwhile, so each gets a full session timeout.
+                self.sessions.take_over_again(&self.state.feed.image(), self.now());
+            }
+            return Ok(());
         }
         self.quorum.ensure_linearizable().await?;
         let random = Uuid::from_random_bits(self.random.next_u128());

@@ -218,12 +218,14 @@ impl Coordinator {
         }
     }
 
-    /// Resolves when the lease has expired. The controller may then have ended the session without this node's knowledge, and this node's
-    /// metadata may be out of date.
+    /// Resolves when the lease has expired, unless there is no quorum. The controller may then have ended the session without this node's
+    /// knowledge, and this node's metadata may be out of date.
     pub(crate) async fn cut_off(&self) {
+        let is_without_quorum = self.session.without_quorum();
         loop {
             let now = self.clock.moment();
             let pause = match self.session.lease_until() {
+                Some(_) if is_without_quorum() => SESSION_CHECK_INTERVAL,
                 Some(until) if until <= now => return,
                 Some(until) => Duration::from_millis(until.ms_since(now)),
                 // The node is registering, which counts as being in contact, or it has left and only redirects clients.
@@ -280,6 +282,9 @@ impl Coordinator {
 
     /// Waits for all metadata that the controller has committed by now. A call that changes nothing tells how much that is.
     async fn catch_up(&self) -> Option<()> {
+        if self.session.without_quorum()() {
+            return Some(());
+        }
         let caught_up = async {
             let index = self.controller.create_topics(Vec::new(), true).await.ok()?.index;
             self.feed.expect(index);

@@ -31,6 +31,7 @@
 //! | reading the audit log | `security::audit` |
 
 mod admin;
+mod audit_entries;
 mod budgets;
 mod call;
 mod cluster_metrics;

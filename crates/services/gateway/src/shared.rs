@@ -14,9 +14,10 @@ use thalweg_metadata_feed::Feed;
 use thalweg_routes::{BrokerPort, CoordinatorPort};
 use thalweg_rpc::{CallContext, Deadline, Error, LeaderChannel};
 use thalweg_types::access::Right;
-use thalweg_types::{ErrorCode, GroupId, LogIndex, TopicName};
+use thalweg_types::{ErrorCode, GroupId, LogIndex, PartitionIndex, TopicName};
 use tokio::sync::watch;
 
+use crate::audit_entries::Outages;
 use crate::budgets::Budgets;
 use crate::drain::Drain;
 use crate::idle_workers::IdleWorkers;
@@ -70,6 +71,7 @@ pub(crate) struct Shared {
     pub(crate) idle_workers: IdleWorkers,
     /// The queues that have all their configs, which the brokers know too. Their workers need not ask whether the group exists.
     pub(crate) whole_queues: Mutex<HashSet<GroupId>>,
+    pub(crate) outages: tokio::sync::Mutex<Outages>,
     pub(crate) ticks: Ticks,
     pub(crate) drain: Arc<Drain>,
     /// True once streams shall come to an end.
@@ -101,6 +103,7 @@ impl Shared {
             budgets,
             idle_workers: IdleWorkers::default(),
             whole_queues: Mutex::default(),
+            outages: tokio::sync::Mutex::default(),
             ticks: Ticks::new(),
             drain: Arc::default(),
             stopping,
@@ -133,6 +136,19 @@ impl Shared {
             Ok(0) | Err(_) => Err(unknown_topic(topic)),
             Ok(count) => Ok(count),
         }
+    }
+
+    /// The next partition for records without a key. It passes over those whose leaders do not answer this gateway, unless none does.
+    pub(crate) fn keyless_partition(&self, topic: &TopicName, count: u32) -> PartitionIndex {
+        let next = || self.rotation.next(count);
+        let failing = self.session.as_ref().map(|it| it.pings().failing()).unwrap_or_default();
+        if failing.is_empty() {
+            return next();
+        }
+        let image = self.feed.image();
+        let leader = |index| image.topic(topic.as_str())?.partitions.get(&index)?.leader;
+        let is_reached = |index: &_| leader(*index).is_some_and(|id| !failing.contains(&id));
+        (0..count).map(|_| next()).find(is_reached).unwrap_or_else(next)
     }
 
     /// Waits until this node has seen a change made through it, so that the next call finds it.

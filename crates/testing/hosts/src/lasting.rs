@@ -12,7 +12,7 @@ use crate::clock::TEN_YEARS_MS;
 use crate::controllers::{self, CONTROLLERS};
 use crate::coordinators::{self, COORDINATORS};
 use crate::nemesis::Nemesis;
-use crate::run::images;
+use crate::run::{TIME_MAX, images};
 use crate::topics;
 
 /// When the fault begins, when the cluster must have found its way around it, and when it must have got on. The fault lasts longer.
@@ -34,6 +34,12 @@ pub enum LastingFault {
     CutFromControllers,
     /// The active controller reaches only the other controllers.
     ControllerCut,
+    /// No controller runs.
+    NoControllers,
+    /// One controller runs, and it was the active one.
+    NoQuorum,
+    /// No controller runs, and the leader dies too. Every partition with replicas has one there, so none may commit.
+    NoControllersAndBroker,
     ClockAhead,
     /// Of the active controller.
     ControllerClockAhead,
@@ -73,7 +79,8 @@ impl Lasting {
             _ => {
                 for (id, now) in progress(&image, seen) {
                     let then = self.settled[&id];
-                    if now.0 != then.0 || now.1 <= then.1 {
+                    let gets_on = self.fault != LastingFault::NoControllersAndBroker;
+                    if now.0 != then.0 || (now.1 > then.1) != gets_on {
                         return Err(format!("V10: {id} went from {then:?} to {now:?}"));
                     }
                 }
@@ -106,6 +113,19 @@ impl Lasting {
             LastingFault::CutFromBrokers => nemesis.cut_for_good(sim, &sick, brokers),
             LastingFault::CutFromControllers => {
                 nemesis.cut_for_good(sim, &sick, (1..=CONTROLLERS).map(controllers::name));
+            }
+            LastingFault::NoControllers
+            | LastingFault::NoQuorum
+            | LastingFault::NoControllersAndBroker => {
+                let spared =
+                    active_controller(seen).filter(|_| self.fault == LastingFault::NoQuorum);
+                let ended = (1..=CONTROLLERS)
+                    .map(controllers::name)
+                    .filter(|it| Some(it) != spared.as_ref());
+                let broker = (self.fault == LastingFault::NoControllersAndBroker).then_some(sick);
+                ended
+                    .chain(broker)
+                    .for_each(|name| drop(nemesis.cut_power_for(sim, &name, TIME_MAX)));
             }
             LastingFault::ControllerCut => {
                 let nodes = brokers.chain((1..=COORDINATORS).map(coordinators::name));

@@ -93,6 +93,8 @@ impl Model for Protocol {
         let taken = catch_unwind(AssertUnwindSafe(|| {
             next.take(step, &self.scope);
             next.drop_stale();
+            next.confirm(&self.scope);
+            next.check_leaders_in_doubt(&self.scope)?;
             keeps_copies(state.controller.partition(), next.controller.partition())?;
             next.oracle.check(&next.controller, &next.brokers())
         }));

@@ -48,6 +48,8 @@ pub struct Scope {
     pub slow_reports: bool,
     /// So do flushes. Otherwise what is appended is flushed.
     pub slow_flushes: bool,
+    /// Leaders are also asked what they would answer without a lease, by the confirmations of other brokers.
+    pub in_doubt: bool,
     /// How each broker begins.
     pub begin: [Begin; 3],
     /// What must come about somewhere in it, so that the rest means something.
@@ -79,6 +81,7 @@ impl Scope {
         moves: &[],
         slow_reports: false,
         slow_flushes: false,
+        in_doubt: false,
         begin: ALL_IN_SYNC,
         reaches: &[],
     };
@@ -137,6 +140,7 @@ pub const QUICK: &[Scope] = &[
     // Records of two leaders at the same offset: one has to go.
     Scope {
         name: "failover",
+        in_doubt: true,
         records: 2,
         fences: 1,
         reaches: &[COMMITTED_LATER, TWO_LEAD, DISAGREE],
@@ -145,6 +149,7 @@ pub const QUICK: &[Scope] = &[
     // A replica joins while the leader changes: the new one's high watermark lags behind the true one.
     Scope {
         name: "rejoin",
+        in_doubt: true,
         fences: 1,
         begin: TWO_AND_ONE_OUT,
         reaches: &[COMMITTED_LATER, ELIGIBLE, IN_SYNC_AGAIN],
@@ -153,6 +158,7 @@ pub const QUICK: &[Scope] = &[
     // Who is behind leaves, and who is proposed may be behind.
     Scope {
         name: "lag",
+        in_doubt: true,
         ticks: 2,
         lag_ticks: 1,
         begin: TWO_AND_ONE_OUT,
@@ -174,6 +180,7 @@ pub const QUICK: &[Scope] = &[
     // The minimum goes down and up again while too few are in sync (KIP-966).
     Scope {
         name: "minimum",
+        in_doubt: true,
         records: 2,
         fences: 1,
         minimum_changes: 2,
@@ -184,6 +191,7 @@ pub const QUICK: &[Scope] = &[
     // The same until nobody is left.
     Scope {
         name: "minimum-nobody",
+        in_doubt: true,
         fences: 2,
         minimum_changes: 1,
         begin: TWO,
@@ -232,6 +240,7 @@ pub const QUICK: &[Scope] = &[
     },
     Scope {
         name: "power-of-three",
+        in_doubt: true,
         crashes: 1,
         slow_flushes: true,
         reaches: &[COMMITTED_LATER, IN_SYNC_AGAIN],
@@ -250,6 +259,7 @@ pub const QUICK: &[Scope] = &[
     // The controller's answer is lost (KIP-497).
     Scope {
         name: "answer",
+        in_doubt: true,
         give_ups: 1,
         ticks: 1,
         begin: TWO_AND_ONE_OUT,
@@ -315,6 +325,7 @@ pub const QUICK: &[Scope] = &[
     // A replica is replaced while the leader changes.
     Scope {
         name: "move",
+        in_doubt: true,
         replicas: 2,
         moves: &[&[1, 3]],
         fences: 1,
@@ -332,6 +343,7 @@ pub const QUICK: &[Scope] = &[
     // The replication factor is lowered while a replica that is to stay is away.
     Scope {
         name: "fewer-replicas",
+        in_doubt: true,
         min_isr: 1,
         moves: &[&[1, 3]],
         begin: TWO_AND_ONE_OUT,
@@ -372,6 +384,7 @@ pub const THOROUGH: &[Scope] = &[
     // Two elections in a row (KIP-279).
     Scope {
         name: "two-failovers",
+        in_doubt: true,
         fences: 2,
         reaches: &[COMMITTED_LATER, TWO_LEAD, ELIGIBLE],
         ..Scope::NONE

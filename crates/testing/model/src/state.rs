@@ -1,5 +1,6 @@
 //! The whole of it at one moment: three brokers, their controller, what is under way, and what was ever committed.
 
+mod doubt;
 mod settle;
 
 use thalweg_replication_core::{AlterOutcome, Replica, Timing};
@@ -21,6 +22,8 @@ pub struct State {
     pub(crate) network: Shared<Network>,
     pub(crate) oracle: Shared<Oracle>,
     pub(crate) now: u64,
+    /// For each broker, the brokers that it confirms (R11).
+    confirms: [[bool; BROKERS]; BROKERS],
     pub(crate) spent: Spent,
     /// The first invariant that did not hold; nothing happens after that.
     pub(crate) broken: Option<Broken>,
@@ -84,6 +87,7 @@ impl State {
             network: Shared::new(Network::default()),
             oracle: Shared::new(Oracle::default()),
             now: 0,
+            confirms: Default::default(),
             spent: Spent::default(),
             broken: None,
         };
@@ -97,6 +101,7 @@ impl State {
             }
         }
         state.come_to_rest(scope);
+        state.confirm(scope);
         state
     }
 
@@ -154,6 +159,9 @@ impl State {
         let applied = self.brokers[at].process.as_ref().map_or(0, |process| process.applied);
         let Some(view) = self.controller.view_after(applied).cloned() else { return };
         let (now, timing) = (self.now(), timing(scope));
+        if view.partition.leader == Some(self.brokers[at].node) {
+            self.wait_out_promises(at);
+        }
         self.brokers[at].edit(|broker| broker.learn(&view, timing, now));
         self.settle(at, scope);
         self.forget();
@@ -171,7 +179,10 @@ impl State {
     /// The process ends, and its streams with it.
     pub(crate) fn crash(&mut self, at: usize, loss: Loss, scope: &Scope) {
         let node = self.brokers[at].node;
+        // The controller lets no new process in before the return timeout.
+        self.wait_out_promises(at);
         for other in (0..BROKERS).filter(|other| *other != at) {
+            self.confirms[other][at] = false;
             self.break_stream(node, self.brokers[other].node, scope);
         }
         self.brokers[at].edit(|broker| {

@@ -34,6 +34,7 @@ const BUGS: &[(Mutant, &str)] = &[
     (Mutant::M47, "restore"),
     (Mutant::M107, "fewer-replicas"),
     (Mutant::M108, "move-cancelled-late"),
+    (Mutant::M139, "failover"),
 ];
 
 /// The same for transactions, with the invariant that each bug breaks first.

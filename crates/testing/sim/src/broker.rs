@@ -6,6 +6,7 @@
 
 mod backups;
 mod cleaner;
+mod confirmations;
 mod cuts;
 mod health;
 mod holds;
@@ -57,6 +58,7 @@ pub(crate) struct Broker {
     image: Image,
     clock: NodeClock,
     contact: ControllerLease,
+    arrived: confirmations::Arrived,
     /// What that was worth when it was looked at last.
     lease: Lease,
     pub(crate) parts: BTreeMap<TopicIdPartition, Part>,
@@ -184,6 +186,7 @@ impl Broker {
             image: Image::default(),
             clock: NodeClock::new(),
             contact: ControllerLease::new(SESSION_MS, RETURN_MS),
+            arrived: confirmations::Arrived::default(),
             lease: Lease::Ended,
             parts: BTreeMap::new(),
             stray: BTreeMap::new(),

@@ -259,7 +259,7 @@ fn mutants(seeds: u64, only: Option<&str>) -> ExitCode {
             || bug.is_of_mirrors()
             || bug.is_of_gateways()
             || bug.is_of_balancing()
-            || bug.is_of_reassignments()
+            || bug.is_of_the_model()
  // The histories of `group-core` find these, whose members are slow and have processes.
  || matches!(bug, Mutant::M123 | Mutant::M124))
     });

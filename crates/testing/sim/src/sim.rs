@@ -238,7 +238,10 @@ impl Sim {
                 broker.handle_alter_timeout(env, partition, (epoch, attempt));
             }
             Event::Clean { .. } => broker.handle_clean(env),
-            _ => broker.handle_tick(env),
+            _ => {
+                Broker::ask_others(&mut self.brokers, host, &self.env);
+                self.brokers[host].handle_tick(&mut self.env);
+            }
         }
     }
 

@@ -53,9 +53,9 @@ macro_rules! catalogue {
                 matches!(self, Self::M101 | Self::M102) || (Self::M109..=Self::M115).contains(&self)
             }
 
-            /// Whether it is a bug in how a reassignment ends, which the model checker finds.
-            pub fn is_of_reassignments(self) -> bool {
-                matches!(self, Self::M107 | Self::M108)
+            /// Whether it is a bug that needs so exact an order of events that only the model checker finds it.
+            pub fn is_of_the_model(self) -> bool {
+                matches!(self, Self::M107 | Self::M108 | Self::M139)
             }
 
             /// Whether it is a bug of the gateway, which its simulation finds, or the checker with real processes.
@@ -210,6 +210,7 @@ catalogue! {
     M136 "A gateway grants the memory for a message although its budget is full.",
     M137 "A call that waits for memory is not woken when some is freed.",
     M138 "A reader goes on at its offset although an unclean election has replaced the records before it.",
+    M139 "A leader in doubt goes on although one in-sync follower has not confirmed it.",
 }
 
 /// Whether the given bug is planted on this thread. Combine it with a rule's condition, using `||`

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use thalweg_env::SimClock;
 use thalweg_metadata_core::Image;
-use thalweg_types::{BrokerEpoch, ClusterId, LogIndex, NodeId, Timestamp, Uuid};
+use thalweg_types::{BrokerEpoch, ClusterId, Timestamp, Uuid};
 
 use super::*;
 
@@ -63,7 +63,7 @@ impl Calls for Controller {
         }
     }
 
-    async fn hold(&self, session: Registered, held: watch::Sender<bool>) -> ! {
+    async fn hold(&self, _: NodeRole, session: Registered, held: watch::Sender<bool>) -> ! {
         self.with(|script| script.held.push((session.broker_epoch, held)));
         std::future::pending().await
     }

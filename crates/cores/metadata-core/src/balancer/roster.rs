@@ -110,8 +110,8 @@ impl Roster {
 
     /// The brokers whose replicas are to be replaced.
     ///
-    /// If many vanish at once, a switch or a zone has probably failed, and copying all their replicas would overload the rest. With racks,
-    /// BAL2 prevents that. Brokers that shut down in order were removed on purpose.
+    /// If many vanish or lose their disks at once, they probably have one cause, and copying all their replicas would overload the rest. With
+    /// racks, BAL2 prevents that. Brokers that shut down in order were removed on purpose.
     pub(super) fn lost(
         &self,
         image: &Image,
@@ -120,7 +120,7 @@ impl Roster {
     ) -> (BTreeSet<NodeId>, Option<Obstacle>) {
         let mut lost: BTreeSet<_> = self.down_for(delay_ms, now).collect();
         let vanished =
-            image.brokers().filter(|node| node.fenced && node.shutting_down_at.is_none());
+            image.brokers().filter(|it| !image.is_up(it.id) && it.shutting_down_at.is_none());
         let vanished = vanished.map(|node| node.id).filter(|id| image.decommission(*id).is_none());
         let vanished: Vec<_> = vanished.filter(|id| self.has_replicas(*id)).collect();
         let racks: BTreeSet<_> = image.brokers().filter_map(|node| node.rack.as_ref()).collect();

@@ -17,20 +17,14 @@ use crate::record::{LeaderRecovery, Record};
 const PLENTY: &str = "2^31 changes of one partition take longer than hardware lasts";
 
 impl Image {
-    /// The partition changes that take `node` out of every ISR. `stays_eligible` tells for each partition whether the node's log on disk is
-    /// known to be complete.
-    pub(super) fn partitions_without(
-        &self,
-        node: NodeId,
-        stays_eligible: impl Fn(TopicId, PartitionIndex, &Partition) -> bool,
-    ) -> Vec<Record> {
-        self.changes(|topic_id, index, partition| {
+    /// The partition changes that take `node` out of every ISR, while its logs stay complete.
+    pub(super) fn partitions_without(&self, node: NodeId) -> Vec<Record> {
+        self.changes(|_, _, partition| {
             if !partition.replicas.contains(&node) {
                 return None;
             }
             let mut next = partition.clone();
-            let eligible = stays_eligible(topic_id, index, partition);
-            next.remove_from_isr(node, eligible);
+            next.remove_from_isr(node, true);
             next.elect(|id| id != node && self.is_live(id));
             Some(next)
         })

@@ -264,7 +264,7 @@ impl Image {
         let mut records = Vec::new();
         if !node.fenced && node.shutting_down_at.is_none() {
             records.push(Record::NodeShuttingDown { node_id: node.id });
-            records.extend(self.partitions_without(node.id, |_, _, _| true));
+            records.extend(self.partitions_without(node.id));
         }
         let others_know = match (others_applied, node.shutting_down_at) {
             (None, _) => true,
@@ -333,7 +333,7 @@ impl Image {
         let node = self.node(node_id).ok_or(Error::UnknownNode(node_id))?;
         let mut records: Vec<_> = self.session_over(node).into_iter().collect();
         if !node.fenced {
-            records.extend(self.partitions_without(node.id, |_, _, _| true));
+            records.extend(self.partitions_without(node.id));
         }
         Ok(Decision { records: self.with_coordinators(records), response: () })
     }
@@ -433,12 +433,21 @@ impl Image {
         let last_session = self.node(node_id).map(|node| node.broker_epoch);
         let clean = last_session.is_some() && request.previous_broker_epoch == last_session;
         let is_current = !self.has_gone_back(request, node_id);
-        self.partitions_without(node_id, |topic_id, partition, state| {
+        self.changes(|topic_id, partition, state| {
+            if !state.replicas.contains(&node_id) {
+                return None;
+            }
             let flushed =
                 state.durability == Durability::Fsync && !state.unproven.contains(&node_id);
-            let proven = clean || flushed || state.has_one_holder() || mutant!(Mutant::M12);
+            let proven = clean || flushed || mutant!(Mutant::M12);
             let suspect = request.suspect.contains(&TopicIdPartition { topic_id, partition });
-            is_current && proven && (!suspect || mutant!(Mutant::M30))
+            let is_intact = is_current && (!suspect || mutant!(Mutant::M30));
+            let alone = (is_intact && !proven).then(|| state.held_only_by(node_id)).flatten();
+            let stays_eligible = is_intact && (proven || alone.is_some());
+            let mut next = alone.unwrap_or_else(|| state.clone());
+            next.remove_from_isr(node_id, stays_eligible);
+            next.elect(|id| id != node_id && self.is_live(id));
+            Some(next)
         })
     }
 }

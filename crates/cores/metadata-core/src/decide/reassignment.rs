@@ -151,6 +151,15 @@ impl Partition {
         Some(next)
     }
 
+    /// The state with `node` as the only replica, if it is the only one but for unfinished copies. Those may have records that its crash has
+    /// taken, so their move is cancelled. Otherwise no replica could ever lead again.
+    pub(super) fn held_only_by(&self, node: NodeId) -> Option<Self> {
+        if self.originals() != [node] || self.complete_count(&self.adding) > 0 {
+            return None;
+        }
+        self.with_replicas(vec![node], Default::default(), None, |_| false)
+    }
+
     /// R15: an added replica that `target` would drop at once, although the minimum depends on it.
     fn needed_copy_outside(&self, target: &[NodeId]) -> Option<NodeId> {
         let (dropped, kept): (Vec<_>, Vec<_>) =

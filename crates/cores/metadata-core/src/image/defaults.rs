@@ -24,7 +24,7 @@ pub enum Defaults {
 /// The bounds within which a partition's replication factor follows the number of brokers (BAL10).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct FactorRange {
-    /// The factor that it began with. A decommission may lower the factor to this again.
+    /// The factor that it began with, or 1 for the audit log. A decommission may lower the factor to this again.
     pub min: u16,
     /// The factor that it was meant to have. It is above `min`.
     pub max: u16,

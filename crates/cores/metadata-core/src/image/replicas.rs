@@ -60,11 +60,6 @@ impl Partition {
         self.out_of_sync().next().is_none()
     }
 
-    /// Whether no other broker has been given the partition, not even for a copy that is unfinished.
-    pub(crate) fn has_one_holder(&self) -> bool {
-        self.replicas.len() == 1
-    }
-
     /// Replicas that no reassignment is removing.
     pub(crate) fn target(&self) -> Vec<NodeId> {
         self.replicas.iter().copied().filter(|id| !self.removing.contains(id)).collect()

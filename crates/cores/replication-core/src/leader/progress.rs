@@ -13,6 +13,8 @@ pub(super) struct Follower {
     /// Its entry in the metadata; `None` while its broker is not registered.
     pub(super) peer: Option<Peer>,
     pub(super) progress: Progress,
+    /// Its broker has promised not to take over yet (R11).
+    pub(super) confirms: bool,
 }
 
 #[derive(Debug, Clone, Hash)]
@@ -64,7 +66,7 @@ pub(super) struct CaughtUp {
 
 impl Follower {
     pub(super) fn new(node: NodeId, peer: Option<Peer>, now: Moment) -> Self {
-        Self { node, peer, progress: Progress::Unreported { since: now } }
+        Self { node, peer, progress: Progress::Unreported { since: now }, confirms: false }
     }
 
     pub(super) fn reported(&self) -> Option<&FollowerPosition> {

@@ -22,6 +22,9 @@ use super::{BLOCK_BYTES, DirEntry, DirLock, EntryKind, File, Fs, OpenMode, Space
 use crate::os;
 use direct::DirectHandle;
 
+/// Between two attempts to open a file while the process or the machine has no descriptor for it.
+const SHORTAGE_PAUSE: Duration = Duration::from_millis(50);
+
 /// The operating system's file system.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct RealFs;
@@ -59,6 +62,19 @@ impl DirLock for RealDirLock {
     }
 }
 
+/// Waits out a lack of descriptors or of kernel memory. It says nothing about the disk, but the callers would take an error for a failed one.
+fn patiently<T>(open: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    let is_shortage = |error: &io::Error| {
+        matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
+    };
+    loop {
+        match open() {
+            Err(error) if is_shortage(&error) => std::thread::sleep(SHORTAGE_PAUSE),
+            opened => return opened,
+        }
+    }
+}
+
 impl Fs for RealFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let mut options = fs::OpenOptions::new();
@@ -76,7 +92,7 @@ impl Fs for RealFs {
             }
         }
         Ok(Arc::new(RealFile {
-            file: options.open(path)?,
+            file: patiently(|| options.open(path))?,
             direct: DirectHandle::new(mode != OpenMode::Read),
         }))
     }
@@ -87,7 +103,7 @@ impl Fs for RealFs {
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         let mut entries = Vec::new();
-        for entry in fs::read_dir(path)? {
+        for entry in patiently(|| fs::read_dir(path))? {
             let entry = entry?;
             let Ok(name) = entry.file_name().into_string() else { continue };
             let kind =
@@ -120,7 +136,7 @@ impl Fs for RealFs {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        fs::File::open(path)?.sync_all()
+        patiently(|| fs::File::open(path))?.sync_all()
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {

@@ -15,7 +15,7 @@ use super::form::{Answer, IDENTIFY_TIME_MAX};
 use super::{Leadership, Quorum, node_id_of};
 use crate::network::Member;
 
-/// How long a learner may take until it is a voter. It stays a learner after that, and a second try goes on from there.
+/// How long a learner may take until it is a voter. It stays a learner after that.
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Entries a learner may be behind when it is made a voter: a flush or two.
@@ -47,9 +47,8 @@ pub enum ChangeError {
     #[error("node {node_id} is already a voter")]
     AlreadyVoter { node_id: u64 },
     #[error(
-        "node {node_id} is a member with disk {known}, but the node at that address has disk \
-         {found}: a node id cannot be reused with another disk. Remove the old voter and add the \
-         new one under an id that was never used"
+        "node {node_id} still responds with disk {known}, so the node with disk {found} cannot \
+         replace it: stop the old one first, or give the new one another id"
     )]
     AnotherDisk { node_id: u64, known: DirId, found: DirId },
     #[error("the node at {endpoint} is node {found}, not node {expected}")]
@@ -59,8 +58,8 @@ pub enum ChangeError {
     #[error("no response from {endpoint}: {cause}")]
     Unreachable { endpoint: String, cause: String },
     #[error(
-        "node {node_id} did not catch up in time; it keeps replicating as a learner, so add it \
-         again to resume"
+        "node {node_id} did not catch up in time; it keeps replicating as a learner, and \
+         becomes a voter when it has"
     )]
     NotCaughtUp { node_id: u64 },
     #[error("the change was refused: {cause}")]
@@ -148,13 +147,50 @@ impl Quorum {
                 return Ok(());
             }
         }
-        check_new_voter(&state, node_id, &answer)?;
-        self.check_majority(Some(node_id), None).await?;
-        if !state.members.iter().any(|known| known.member.node_id == node_id) {
-            self.engine.change(Change::AddLearner(answer.member)).await?;
-        }
+        self.take_as_learner(node_id, answer).await?;
         self.wait_until_caught_up(node_id).await?;
         self.engine.change(Change::Promote(node_id)).await
+    }
+
+    /// A member that had another disk under this id stops being a voter first, so the new disk never stands for the old one's promises.
+    pub(super) async fn take_as_learner(
+        &self,
+        node_id: u64,
+        answer: Answer,
+    ) -> Result<(), ChangeError> {
+        let state = self.describe();
+        check_new_voter(&state, node_id, &answer)?;
+        let Some(known) = state.members.iter().find(|known| known.member.node_id == node_id) else {
+            self.check_majority(Some(node_id), None).await?;
+            return self.engine.change(Change::AddLearner(answer.member)).await;
+        };
+        if known.member.has_disk_of(&answer.member) {
+            return self.check_majority(Some(node_id), None).await;
+        }
+        if self.responds(known) {
+            let (known, found) = (known.member.peer.dir_id, answer.member.peer.dir_id);
+            return Err(ChangeError::AnotherDisk { node_id, known, found });
+        }
+        if known.is_voter {
+            self.check_majority(None, Some(node_id)).await?;
+            self.engine.change(Change::Demote(node_id)).await?;
+        }
+        self.engine.change(Change::Move(answer.member)).await
+    }
+
+    pub(super) fn responds(&self, member: &MemberState) -> bool {
+        member.last_heard.is_some_and(|ago| ago < self.election_timeout)
+    }
+
+    /// It must have the newest membership, because until then the library may still report what an earlier disk had.
+    pub(super) fn has_caught_up(&self, node_id: u64) -> bool {
+        let changed_at =
+            self.metrics.borrow_watched().membership_config.log_id().map(|id| id.index);
+        let state = self.describe();
+        let learner = state.members.iter().find(|known| known.member.node_id == node_id);
+        learner.and_then(|learner| learner.matched).is_some_and(|LogIndex(matched)| {
+            Some(matched) >= changed_at && Some(LogIndex(matched + LAG_ENTRIES_MAX)) >= state.last
+        })
     }
 
     /// Takes a member out: a voter, or a learner that never became one.
@@ -222,19 +258,19 @@ impl Quorum {
         }
     }
 
-    async fn ask(&self, endpoint: &str) -> Result<Answer, ChangeError> {
+    pub(super) async fn ask(&self, endpoint: &str) -> Result<Answer, ChangeError> {
         let asked = self.engine.identify(endpoint, IDENTIFY_TIME_MAX).await;
         asked.and_then(|answer| Answer::read(endpoint, answer)).map_err(|error| {
             ChangeError::Unreachable { endpoint: endpoint.to_owned(), cause: error.to_string() }
         })
     }
 
-    fn begin_change(&self) -> Result<tokio::sync::SemaphorePermit<'_>, ChangeError> {
+    pub(super) fn begin_change(&self) -> Result<tokio::sync::SemaphorePermit<'_>, ChangeError> {
         self.check_leading()?;
         self.changing.try_acquire().map_err(|_| ChangeError::UnderWay)
     }
 
-    fn check_leading(&self) -> Result<(), ChangeError> {
+    pub(super) fn check_leading(&self) -> Result<(), ChangeError> {
         match *self.leadership.borrow() {
             Leadership::Leading { .. } => Ok(()),
             Leadership::Following { leader } => {
@@ -250,7 +286,7 @@ impl Quorum {
     ///
     /// Only answers to heartbeats from now on count. If voter 3 died a moment ago, its last answer is still recent, but removing voter 2
     /// would leave a quorum that can never commit again.
-    async fn check_majority(
+    pub(super) async fn check_majority(
         &self,
         added: Option<u64>,
         removed: Option<u64>,
@@ -282,12 +318,8 @@ impl Quorum {
     async fn wait_until_caught_up(&self, node_id: u64) -> Result<(), ChangeError> {
         let near = async {
             loop {
-                let state = self.describe();
                 self.check_leading()?;
-                let learner = state.members.iter().find(|known| known.member.node_id == node_id);
-                let matched = learner.and_then(|learner| learner.matched);
-                let last = state.last.unwrap_or(LogIndex::ZERO);
-                if matched.is_some_and(|matched| matched.0 + LAG_ENTRIES_MAX >= last.0) {
+                if self.has_caught_up(node_id) {
                     return Ok(());
                 }
                 tokio::time::sleep(LOOK_INTERVAL).await;
@@ -321,23 +353,11 @@ fn check_new_voter(state: &QuorumState, node_id: u64, answer: &Answer) -> Result
     if found.peer.dir_id.is_zero() {
         return Err(ChangeError::Refused { cause: "the node has no directory id".to_owned() });
     }
-    if let Some(known) = state.members.iter().find(|known| known.member.node_id == node_id) {
-        if known.member.peer.dir_id != found.peer.dir_id {
-            return Err(ChangeError::AnotherDisk {
-                node_id,
-                known: known.member.peer.dir_id,
-                found: found.peer.dir_id,
-            });
-        }
+    if let Some(known) = state.members.iter().find(|known| known.member.has_disk_of(found)) {
         return if known.is_voter { Err(ChangeError::AlreadyVoter { node_id }) } else { Ok(()) };
     }
-    let is_one_of_us = |theirs: &Member| {
-        let known = state.members.iter().map(|known| &known.member);
-        known
-            .into_iter()
-            .any(|known| known.node_id == theirs.node_id && known.peer.dir_id == theirs.peer.dir_id)
-    };
-    if answer.initialised && !answer.members.iter().any(is_one_of_us) {
+    let is_one_of_us = |theirs| state.members.iter().any(|known| known.member.has_disk_of(theirs));
+    if !answer.members.is_empty() && !answer.members.iter().any(is_one_of_us) {
         return Err(ChangeError::AnotherQuorum { endpoint: endpoint.clone() });
     }
     Ok(())

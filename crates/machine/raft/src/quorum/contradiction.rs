@@ -9,6 +9,7 @@ use thalweg_proto::internal::raft::v1 as proto;
 use tokio::sync::watch;
 
 use super::Quorum;
+use super::serve::reach_of;
 use crate::error::{Contradicted, PeerError};
 use crate::types::{LogId, TypeConfig};
 
@@ -19,8 +20,8 @@ impl Quorum {
     }
 
     /// For an owner that finds the contradiction in its own state. Only a member's message counts.
-    pub async fn contradicted_by(&self, envelope: Option<&proto::Envelope>) -> PeerError {
-        match self.check(envelope) {
+    pub async fn contradicted_by(&self, request: &proto::AppendEntriesRequest) -> PeerError {
+        match self.check(request.envelope.as_ref(), reach_of(request.vote.as_ref())) {
             Ok(source) => self.stop_contradicted(source.node_id).await,
             Err(error) => error,
         }
@@ -44,7 +45,7 @@ impl Quorum {
         let Some(applied) = applied else { return false };
         let conflicts = |theirs: LogId| {
             if theirs.index <= applied.index {
-                self.engine.log_id_at(theirs.index).is_some_and(|own| own != theirs)
+                self.engine.log().log_id_at(theirs.index).is_some_and(|own| own != theirs)
             } else {
                 theirs.leader_id < applied.leader_id
             }

@@ -24,7 +24,7 @@ use crate::error::{PeerError, ProposeError, ReadError, StartError};
 use crate::log::{LogStore, Relief};
 use crate::machine::StateMachine;
 use crate::network::{Member, Transport, TransportError};
-use crate::types::{Facts, LogId, Peer, Snapshot, TypeConfig, Vote};
+use crate::types::{Facts, Membership, Peer, Snapshot, TypeConfig, Vote};
 
 /// How long a snapshot on request waits for one that is being built, and how often it then asks again.
 const SNAPSHOT_TRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -41,9 +41,11 @@ pub(super) enum Change {
     AddLearner(Member),
     /// A learner becomes a voter.
     Promote(u64),
+    /// A voter becomes a learner.
+    Demote(u64),
     /// A voter or learner is no member any more.
     Remove(u64),
-    /// The same member is reached elsewhere.
+    /// A member is reached elsewhere, or a learner has another disk.
     Move(Member),
 }
 
@@ -54,15 +56,14 @@ pub(super) trait Engine: Send + Sync {
     fn shutdown(&self) -> BoxFuture<'_, ()>;
 
     fn is_initialised(&self) -> BoxFuture<'_, Result<bool, StartError>>;
-    /// Voters and learners of the newest membership in the log, committed or not.
-    fn members(&self) -> BoxFuture<'_, Result<Vec<Member>, StartError>>;
+    /// The newest one in the log, committed or not. The metrics may not have it yet.
+    fn membership(&self) -> BoxFuture<'_, Result<Membership, StartError>>;
     fn initialise(&self, voters: Vec<Member>) -> BoxFuture<'_, Result<(), StartError>>;
     fn allow_elections(&self);
     fn elect(&self) -> BoxFuture<'_, Result<(), StartError>>;
     /// Time since a majority last confirmed this leader; `None` if it is none.
     fn unconfirmed_for(&self) -> Option<Duration>;
-    /// `None` if the log has no such entry, or no more.
-    fn log_id_at(&self, index: u64) -> Option<LogId>;
+    fn log(&self) -> &LogStore;
 
     fn change(&self, change: Change) -> BoxFuture<'_, Result<(), ChangeError>>;
     fn transfer_leadership(&self, target: u64) -> BoxFuture<'_, Result<(), ChangeError>>;
@@ -199,18 +200,10 @@ impl<M: StateMachine, T: Transport> Engine for Running<M, T> {
         )
     }
 
-    fn members(&self) -> BoxFuture<'_, Result<Vec<Member>, StartError>> {
+    fn membership(&self) -> BoxFuture<'_, Result<Membership, StartError>> {
         Box::pin(async move {
-            let members = |membership: &crate::types::Membership| {
-                let members = membership
-                    .nodes()
-                    .map(|(id, peer)| Member { node_id: *id, peer: peer.clone() });
-                members.collect()
-            };
             self.raft
-                .with_raft_state(move |state| {
-                    members(state.membership_state.effective().membership())
-                })
+                .with_raft_state(|state| state.membership_state.effective().membership().clone())
                 .await
                 .map_err(|error| not_started(&error))
         })
@@ -238,8 +231,8 @@ impl<M: StateMachine, T: Transport> Engine for Running<M, T> {
         Some(self.raft.as_leader().ok()?.last_quorum_acked()?.elapsed())
     }
 
-    fn log_id_at(&self, index: u64) -> Option<LogId> {
-        self.log.log_id_at(index)
+    fn log(&self) -> &LogStore {
+        &self.log
     }
 
     fn change(&self, change: Change) -> BoxFuture<'_, Result<(), ChangeError>> {
@@ -251,6 +244,10 @@ impl<M: StateMachine, T: Transport> Engine for Running<M, T> {
                 Change::Promote(id) => {
                     let change = ChangeMembers::AddVoterIds(BTreeSet::from([id]));
                     self.raft.change_membership(change, false).await
+                }
+                Change::Demote(id) => {
+                    let change = ChangeMembers::RemoveVoters(BTreeSet::from([id]));
+                    self.raft.change_membership(change, true).await
                 }
                 Change::Remove(id) => {
                     let ids = BTreeSet::from([id]);

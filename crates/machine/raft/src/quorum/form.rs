@@ -2,17 +2,20 @@
 //!
 //! A quorum is made once. The voter with the lowest id makes it, and only after every voter of the list has said, with the identity of
 //! its disk, that this disk has never held a vote or an entry: a voter whose disk was wiped meets others that remember, and can never make
-//! a second cluster beside the first. Everybody else waits until an entry of the log arrives.
+//! a second cluster beside the first. Everybody else waits until the log makes its disk a voter, and campaigns only then.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use thalweg_proto::internal::metadata::v1::SupportedFeature;
 use thalweg_proto::internal::raft::v1 as proto;
 
 use super::Quorum;
-use crate::codec::peer_from_proto;
+use crate::codec::{optional_log_id_from_proto, peer_from_proto};
 use crate::error::StartError;
 use crate::network::{Member, TransportError};
+use crate::types::LogId;
 
 /// How long one voter may take to say who it is, and how long to wait before all are asked again.
 pub(super) const IDENTIFY_TIME_MAX: Duration = Duration::from_secs(1);
@@ -34,38 +37,47 @@ pub(super) struct Answer {
     pub(super) initialised: bool,
     /// As it knows the membership.
     pub(super) members: Vec<Member>,
+    pub(super) voter_ids: BTreeSet<u64>,
+    pub(super) last: Option<LogId>,
+    pub(super) is_led: bool,
+    pub(super) features: Vec<SupportedFeature>,
 }
 
 impl Quorum {
-    /// Returns when this member's disk holds a part of the quorum's log or a vote; makes the quorum if that is for this member to do.
-    /// Refuses when the quorum knows this member with another disk. Waits as long as it takes; drop the future to stop.
+    /// Returns when this member is a voter, and lets it campaign. Makes the quorum if that is for this member to do. Waits as long as it
+    /// takes; drop the future to stop.
     pub async fn form(&self, first_voters: &[Voter]) -> Result<(), StartError> {
-        let mut waiting_told = false;
+        let (mut waiting_told, mut demoted_by) = (false, None);
         loop {
             let answers = self.ask_all(first_voters).await;
-            for answer in &answers {
-                self.check_answer(answer)?;
-            }
-            if self.engine.is_initialised().await? {
-                return Ok(());
-            }
-            if let Some(voters) = self.voters_to_begin_with(first_voters, &answers) {
+            // Two former voters would otherwise elect each other, beside the quorum that has gone on without their disks.
+            let demoting = answers.iter().filter(|answer| answer.has_demoted(&self.own));
+            demoted_by = demoting.map(|answer| answer.last).fold(demoted_by, Ord::max);
+            if !self.engine.is_initialised().await?
+                && let Some(voters) = self.voters_to_begin_with(first_voters, &answers)
+            {
                 tracing::info!(
                     voter_count = voters.len(),
                     "all voters are new; forming a new quorum"
                 );
                 self.engine.initialise(voters).await?;
+            }
+            if self.engine.log().extent().last >= demoted_by && self.is_voter().await? {
+                self.engine.allow_elections();
                 return Ok(());
             }
             if !waiting_told && answers.iter().any(|answer| answer.initialised) {
                 waiting_told = true;
-                tracing::info!("quorum already exists; waiting to be added as a member");
+                tracing::info!(
+                    "quorum already exists; waiting for it to make this disk a voter. An old copy \
+                     of a directory may never become one: move it away"
+                );
             }
             tokio::time::sleep(ASK_INTERVAL).await;
         }
     }
 
-    async fn ask_all(&self, voters: &[Voter]) -> Vec<Answer> {
+    pub(super) async fn ask_all(&self, voters: &[Voter]) -> Vec<Answer> {
         let others = voters.iter().filter(|voter| voter.node_id != self.own.node_id);
         let asked = others.map(|voter| async move {
             let asked = self.engine.identify(&voter.endpoint, IDENTIFY_TIME_MAX);
@@ -75,26 +87,13 @@ impl Quorum {
                 Err(error) => {
                     tracing::debug!(
                         voter = voter.node_id, %error,
-                        "voter did not respond during quorum formation"
+                        "voter did not respond"
                     );
                     None
                 }
             }
         });
         join_all(asked).await.into_iter().flatten().collect()
-    }
-
-    fn check_answer(&self, answer: &Answer) -> Result<(), StartError> {
-        let own = &self.own;
-        match answer.members.iter().find(|member| member.node_id == own.node_id) {
-            Some(known) if known.peer.dir_id != own.peer.dir_id => Err(StartError::AnotherDisk {
-                node_id: own.node_id,
-                known: known.peer.dir_id,
-                found: own.peer.dir_id,
-                told_by: format!("node {} at {}", answer.member.node_id, answer.endpoint),
-            }),
-            _ => Ok(()),
-        }
     }
 
     /// All initial voters with their disks, if this member is to create the quorum now.
@@ -130,6 +129,12 @@ impl Quorum {
 }
 
 impl Answer {
+    /// Whether it knows the member's id as a learner, or with another disk.
+    fn has_demoted(&self, member: &Member) -> bool {
+        let known = self.members.iter().find(|it| it.node_id == member.node_id);
+        known.is_some_and(|it| !it.has_disk_of(member) || !self.voter_ids.contains(&it.node_id))
+    }
+
     pub(super) fn read(
         endpoint: &str,
         answer: proto::IdentifyResponse,
@@ -145,12 +150,17 @@ impl Answer {
             endpoint: endpoint.to_owned(),
             fingerprint: answer.fingerprint,
         };
-        let members = answer.membership.unwrap_or_default().peers;
+        let proto::Membership { voter_sets, peers: members } =
+            answer.membership.unwrap_or_default();
         Ok(Self {
             endpoint: endpoint.to_owned(),
             member: read(&own)?,
             initialised: answer.initialised,
             members: members.iter().map(read).collect::<Result<_, _>>()?,
+            voter_ids: voter_sets.into_iter().flat_map(|set| set.node_ids).collect(),
+            last: optional_log_id_from_proto(answer.last_log_id.as_ref()),
+            is_led: answer.is_led,
+            features: answer.features,
         })
     }
 }

@@ -4,6 +4,7 @@
 //! the membership knows must come with the disk and, over TLS, the certificate it is known by.
 //! A sender that is not known is let through: a member that was away while
 //! the membership changed learns of the change from exactly such a sender, which knows this disk's identity because the quorum told it.
+//! So is a sender with another disk, if its log or its term is later than the membership that is known here.
 //!
 //! ```text
 //! half a snapshot ──► a temporary file ──► checked whole ──► renamed, then loaded        (C4)
@@ -19,12 +20,15 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::Quorum;
-use crate::codec::{CodecError, membership_to_proto, peer_from_proto, peer_to_proto};
+use crate::codec::{
+    CodecError, membership_to_proto, optional_log_id_from_proto, optional_log_id_to_proto,
+    peer_from_proto, peer_to_proto, vote_from_proto,
+};
 use crate::error::{PeerError, StartError};
 use crate::network::{Member, convert};
 use crate::runtime;
 use crate::snapshot::{Incoming, SnapshotError};
-use crate::types::{Snapshot, SnapshotMeta, Vote};
+use crate::types::{LogId, Snapshot, SnapshotMeta, Vote};
 
 /// How many refused senders are remembered, so that each is logged once. An operator's mistake would not produce more.
 const REFUSED_MAX: usize = 64;
@@ -48,6 +52,7 @@ impl Quorum {
     /// Identifies this member. The owner of the state adds what it knows of the cluster.
     pub async fn identify(&self) -> Result<proto::IdentifyResponse, StartError> {
         let initialised = self.engine.is_initialised().await?;
+        let (is_led, last) = (self.is_led(), self.engine.log().extent().last);
         let metrics = self.metrics.borrow_watched();
         let proto::Peer { node_id, dir_id, fingerprint, .. } =
             peer_to_proto(self.own.node_id, &self.own.peer);
@@ -59,6 +64,8 @@ impl Quorum {
             features: Vec::new(),
             calling_brokers: Vec::new(),
             initialised,
+            last_log_id: optional_log_id_to_proto(last.as_ref()),
+            is_led,
             membership: Some(membership_to_proto(metrics.membership_config.membership())),
         })
     }
@@ -67,7 +74,7 @@ impl Quorum {
         &self,
         request: proto::AppendEntriesRequest,
     ) -> Result<proto::AppendEntriesResponse, PeerError> {
-        let source = self.check(request.envelope.as_ref())?;
+        let source = self.check(request.envelope.as_ref(), reach_of(request.vote.as_ref()))?;
         let request = convert::read_append_entries(request)?;
         if self.is_contradicted_by(&request) {
             return Err(self.stop_contradicted(source.node_id).await);
@@ -100,7 +107,8 @@ impl Quorum {
         &self,
         request: &proto::VoteRequest,
     ) -> Result<openraft::raft::VoteRequest<crate::types::TypeConfig>, PeerError> {
-        let source = self.check(request.envelope.as_ref())?;
+        let last = optional_log_id_from_proto(request.last_log_id.as_ref());
+        let source = self.check(request.envelope.as_ref(), last)?;
         let request = convert::read_vote_request(request, self.metrics.borrow_watched().vote)?;
         let candidate = request.vote.leader_id.node_id;
         if candidate != source.node_id {
@@ -117,7 +125,7 @@ impl Quorum {
         &self,
         request: proto::TransferLeaderRequest,
     ) -> Result<proto::TransferLeaderResponse, PeerError> {
-        self.check(request.envelope.as_ref())?;
+        self.check(request.envelope.as_ref(), reach_of(request.from_leader.as_ref()))?;
         let request = convert::read_transfer_leader(&request, self.own.node_id)?;
         let response = self.engine.take_leadership(request).await?;
         Ok(convert::write_transfer_response(response))
@@ -128,7 +136,7 @@ impl Quorum {
         &self,
         start: &proto::install_snapshot_request::Start,
     ) -> Result<SnapshotReceiver, PeerError> {
-        self.check(start.envelope.as_ref())?;
+        self.check(start.envelope.as_ref(), reach_of(start.vote.as_ref()))?;
         let (vote, meta) = convert::read_snapshot_start(start)?;
         if start.size_bytes > SNAPSHOT_BYTES_MAX {
             let cause = format!(
@@ -177,8 +185,12 @@ impl Quorum {
         }
     }
 
-    /// Returns the sender.
-    pub(super) fn check(&self, envelope: Option<&proto::Envelope>) -> Result<Member, PeerError> {
+    /// Returns the sender, whose log is known to have `reached` that entry.
+    pub(super) fn check(
+        &self,
+        envelope: Option<&proto::Envelope>,
+        reached: Option<LogId>,
+    ) -> Result<Member, PeerError> {
         let missing = |what: &str| PeerError::Unreadable(format!("{what} of a message is missing"));
         let envelope = envelope.ok_or_else(|| missing("the envelope"))?;
         let read = |peer: Option<&proto::Peer>, what| {
@@ -187,14 +199,19 @@ impl Quorum {
         };
         let source = read(envelope.source.as_ref(), "the source")?;
         let target = read(envelope.target.as_ref(), "the target")?;
-        let checked = self.check_members(&source, target);
+        let checked = self.check_members(&source, target, reached);
         if let Err(error) = &checked {
             self.log_once(&source, error);
         }
         checked.map(|()| source)
     }
 
-    fn check_members(&self, source: &Member, target: Member) -> Result<(), PeerError> {
+    fn check_members(
+        &self,
+        source: &Member,
+        target: Member,
+        reached: Option<LogId>,
+    ) -> Result<(), PeerError> {
         let own = &self.own;
         if target.node_id != own.node_id || target.peer.dir_id != own.peer.dir_id {
             let (target, own) = (Box::new(target), Box::new(own.clone()));
@@ -210,7 +227,10 @@ impl Quorum {
         }
         let metrics = self.metrics.borrow_watched();
         match metrics.membership_config.membership().get_node(&source.node_id) {
-            Some(known) if known.dir_id != source.peer.dir_id => Err(other_disk(known.dir_id)),
+            Some(known) if known.dir_id != source.peer.dir_id => {
+                let is_successor = reached > *metrics.membership_config.log_id();
+                if is_successor { Ok(()) } else { Err(other_disk(known.dir_id)) }
+            }
             Some(known)
                 if known.fingerprint.zip(source.peer.fingerprint).is_some_and(|(a, b)| a != b) =>
             {
@@ -226,12 +246,18 @@ impl Quorum {
             refused.clear();
         }
         if refused.insert((source.node_id, source.peer.dir_id)) {
-            tracing::error!(
+            // Every controller with a new disk is called under its old one for a moment.
+            tracing::warn!(
                 node_id = source.node_id, %error,
                 "rejecting Raft messages from another controller"
             );
         }
     }
+}
+
+/// A leader's log is later than every entry of an earlier leader.
+pub(super) fn reach_of(leader: Option<&proto::Vote>) -> Option<LogId> {
+    leader.map(|vote| LogId { leader_id: vote_from_proto(vote).leader_id, index: 0 })
 }
 
 impl SnapshotReceiver {

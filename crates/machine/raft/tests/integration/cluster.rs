@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod lost_disks;
 mod members;
 mod peers;
 mod wires;
@@ -166,14 +167,11 @@ async fn a_quorum_is_made_only_when_every_voter_has_answered() {
     let mut cluster = Cluster::new(31, 1..=3);
     cluster.start(1).await.unwrap();
     cluster.start(2).await.unwrap();
-    let (first, second) = (cluster.quorum(1), cluster.quorum(2));
-    let forming = async { tokio::join!(first.form(&cluster.voters), second.form(&cluster.voters)) };
-    let formed = tokio::time::timeout(Duration::from_secs(1), forming).await;
-    assert!(formed.is_err(), "two of three made a quorum: {formed:?}");
-    assert!(!first.identify().await.unwrap().initialised);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let first = cluster.quorum(1).identify().await.unwrap();
+    assert!(!first.initialised, "two of three made a quorum");
 
     cluster.start(3).await.unwrap();
-    cluster.form().await;
     cluster.leader().await;
     cluster.settle().await;
     let members = cluster.quorum(3).describe().members;
@@ -182,47 +180,6 @@ async fn a_quorum_is_made_only_when_every_voter_has_answered() {
         let quorum = cluster.quorum(member.member.node_id);
         assert_eq!(&member.member, quorum.own(), "the membership knows every disk from the start");
     }
-    cluster.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wiped_disk_never_votes_and_never_makes_a_second_cluster() {
-    let mut cluster = Cluster::formed(32, 1..=3).await;
-    cluster.propose(5).await;
-    // The lowest id is the one that makes a cluster.
-    cluster.crash(1).await;
-    cluster.new_place(1, 999);
-    cluster.start(1).await.unwrap();
-    let wiped = cluster.quorum(1);
-    let voters = cluster.voters.clone();
-
-    let refused = tokio::time::timeout(PATIENCE, wiped.form(&voters)).await.unwrap().unwrap_err();
-    assert!(matches!(refused, StartError::AnotherDisk { node_id: 1, .. }), "{refused}");
-    assert!(refused.to_string().contains("remove voter 1"), "{refused}");
-
-    // Nor does it help to keep running: with one of the others away there is no majority, and the new disk does not make one.
-    let leader = cluster.leader().await;
-    let other = if leader == 2 { 3 } else { 2 };
-    cluster.crash(other).await;
-    tokio::time::sleep(ELECTION * 6).await;
-    assert!(!wiped.identify().await.unwrap().initialised, "a wiped disk took part");
-    assert!(!cluster.try_propose().await, "a wiped disk counted for a majority");
-    assert!(cluster.leader_now().is_none_or(|id| !cluster.quorum(id).is_confirmed()));
-    assert_eq!(*wiped.leadership().borrow(), Leadership::Undecided);
-
-    cluster.crash(1).await;
-    cluster.start(other).await.unwrap();
-    cluster.propose(3).await;
-
-    // The way back: out, and in again under a new id.
-    cluster.change(async |active| ignore_repeated(active.remove_voter(1).await)).await;
-    cluster.new_place(4, 999);
-    cluster.start(4).await.unwrap();
-    cluster.change(async |active| ignore_repeated(active.add_voter(4, &endpoint(4)).await)).await;
-    cluster.places.remove(&1);
-    cluster.settle().await;
-    let voters = cluster.quorum(4).describe().members.into_iter().filter(|it| it.is_voter);
-    assert_eq!(voters.map(|it| it.member.node_id).collect::<Vec<_>>(), [2, 3, 4]);
     cluster.stop().await;
 }
 

@@ -281,8 +281,8 @@ pub const KEYS: &[Key] = &[
         "controller.node_id",
         Kind::Integer { min: 1, max: i32::MAX as i64 },
         Default::Required,
-        "This controller's id in `controller.voters`. An id is tied to its data directory and \
-         cannot be reused with another one.",
+        "This controller's id in `controller.voters`. A controller that has lost its disk keeps its \
+         id.",
     )
     .in_cluster_only(),
     Key::new(

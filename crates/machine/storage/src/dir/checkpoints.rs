@@ -7,7 +7,6 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use rustix::io::Errno;
 use thalweg_env::fs;
 
 use super::work::Writing;
@@ -43,7 +42,7 @@ impl Inner {
         match self.write_checkpoint(writing) {
             Ok(_) => Ok(true),
             // No acknowledgement depends on it, so it can wait for the next interval.
-            Err(error) if fs::is_out_of_space(&error) || is_out_of_files(&error) => Ok(false),
+            Err(error) if fs::is_out_of_space(&error) => Ok(false),
             Err(error) => Err(self.shared.fail("write the checkpoint", error)),
         }
     }
@@ -101,8 +100,4 @@ fn append_change(
     logs.iter().for_each(|log| log.add_checkpoint(&mut change, false));
     writing.checkpoint = file.append(&change)?;
     Ok(writing.checkpoint.is_some().then_some(change.logs))
-}
-
-pub(super) fn is_out_of_files(error: &io::Error) -> bool {
-    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }

@@ -14,7 +14,6 @@ use bytes::{Buf as _, Bytes};
 use thalweg_env::fs::{self, Fs, OpenMode};
 
 use super::LogDir;
-use super::checkpoints::is_out_of_files;
 use crate::error::StorageError;
 use crate::layout::NOTES_DIR;
 
@@ -76,7 +75,7 @@ impl LogDir {
         };
         replaced.map_err(|source| match note {
             // Its owner must not act on metadata that the disk does not show (C6).
-            Note::Metadata if !fs::is_out_of_space(&source) && !is_out_of_files(&source) => {
+            Note::Metadata if !fs::is_out_of_space(&source) => {
                 shared.fail("write the copy of the metadata", source).into()
             }
             _ => StorageError::Io { path, operation: "write", source },

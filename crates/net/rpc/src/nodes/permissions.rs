@@ -68,7 +68,8 @@ const ROWS: &[(&str, &[Role])] = &[
     ("controller.v1.Controller/TransferLeadership", &[Gateway]),
     ("replication.v1.Replication/Replicate", &[Broker]),
     ("replication.v1.Replication/ReadReplica", &[Broker]),
-    ("replication.v1.Replication/Ping", &[Broker]),
+    // A controller asks before it is made the whole quorum.
+    ("replication.v1.Replication/Ping", &Role::ALL),
     // Brokers append their audit events and dead letters.
     ("broker.v1.Broker/Append", SERVING),
     // Brokers follow the schema registry.

@@ -28,7 +28,7 @@ const CLUSTER: &[Group] = &[
     ("Remove a broker, or replace its disk", &["decommission", "replace-broker"]),
     ("Finish an upgrade", &["features"]),
     ("Move replicas and leaders", &["rebalance", "reassignments", "reassign", "elect"]),
-    ("Replace a controller", &["remove-voter", "add-voter"]),
+    ("Add or remove a controller", &["add-voter", "remove-voter"]),
     ("Recover from a disaster", &["restore", "recover"]),
     ("Take single steps, as scripts do", &["fit", "shutdown-broker", "unregister-broker"]),
     ("Get help", &["help"]),

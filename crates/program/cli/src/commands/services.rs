@@ -55,14 +55,18 @@ pub(crate) struct Standalone {
       --voters 1@controller-1:9190,2@controller-2:9190,3@controller-3:9190
 
 The controller is ready once it has joined the quorum and an active controller
-is known. This requires a majority of the voters.
+is known. This requires a majority of the voters. A controller that has lost its
+disk is replaced by starting it with an empty directory.
+
+If a majority has lost its disks, stop a survivor, and run its usual command
+with --force-quorum. See docs/guides/recovery.md.
 
 Every setting can also come from a TOML file (--config) or from the environment
 (THALWEG__CONTROLLER__NODE_ID=1).
 See docs/reference/configuration.md."
 )]
 pub(crate) struct Controller {
-    /// This controller's id in --voters; permanently tied to its data directory.
+    /// This controller's id in --voters.
     #[arg(long, value_name = "ID")]
     pub(crate) node_id: Option<i32>,
     /// All voters, with the addresses where they reach each other.
@@ -74,6 +78,13 @@ pub(crate) struct Controller {
     /// Address of the gRPC listener for the other services [default: 127.0.0.1:9190].
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) internal_address: Option<SocketAddr>,
+    /// Make this stopped controller the only voter, then exit. Without --accept-data-loss, only show
+    /// what may be lost.
+    #[arg(long, conflicts_with = "print_config")]
+    pub(crate) force_quorum: bool,
+    /// Give up the changes of the metadata that only the lost controllers have.
+    #[arg(long, requires = "force_quorum")]
+    pub(crate) accept_data_loss: bool,
     #[command(flatten)]
     pub(crate) common: Common,
 }

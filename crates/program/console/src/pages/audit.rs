@@ -24,7 +24,8 @@ use crate::reading;
 use crate::route::Route;
 use crate::visit::Visit;
 
-const KINDS: [&str; 7] = ["any", "change", "refused", "login-failed", "login", "rehearsed", "lost"];
+const KINDS: [&str; 9] =
+    ["any", "change", "outage", "cluster", "refused", "login-failed", "login", "rehearsed", "lost"];
 
 const OFFSETS_PER_CALL: u32 = 250;
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(1);
@@ -55,7 +56,7 @@ fn kind(visit: &Visit) -> Option<&str> {
 
 async fn events(visit: &Visit) -> Result<Markup, Problem> {
     let Some(mut left) = offsets(visit).await? else {
-        let why = html! { p { "It begins with the first login, user, ACL or quota. Until then, all clients are anonymous." } };
+        let why = html! { p { "It begins with the first login, user, ACL or quota, or a minute after a cluster of several nodes has started." } };
         return Ok(widgets::empty("This cluster keeps no audit log.", why));
     };
     let wanted = visit.text("contains").trim().to_lowercase();
@@ -96,7 +97,7 @@ async fn events(visit: &Visit) -> Result<Markup, Problem> {
         @match (events.is_empty(), before) {
             (false, _) => div.audit { (widgets::table("Events, the newest first", columns, events.iter().take(PAGE_ROWS).map(row))) },
             (true, Some(_)) => p { "There is no such event among those searched so far." },
-            (true, None) => (widgets::empty("There is no such event.", html! { p { "The log records logins, refusals and changes." } })),
+            (true, None) => (widgets::empty("There is no such event.", html! { p { "The log records logins, refusals, changes and what befalls the cluster." } })),
         }
         (widgets::pager(("Newest", first), "", ("Older", before.map(|it| visit.address.clone().with("before", it)))))
     })
@@ -132,7 +133,7 @@ async fn offsets(visit: &Visit) -> Result<Option<Range<i64>>, Problem> {
 
 fn row(event: &AuditEvent) -> [Markup; 7] {
     let tone = match event.kind.as_str() {
-        "refused" | "login-failed" | "lost" => Tone::Bad,
+        "refused" | "login-failed" | "outage" | "lost" => Tone::Bad,
         "rehearsed" => Tone::Warning,
         _ => Tone::Neutral,
     };

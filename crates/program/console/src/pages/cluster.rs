@@ -11,6 +11,7 @@ use maud::{Markup, html};
 use thalweg_doctor::{Finding, Severity};
 use thalweg_notation::amounts;
 use thalweg_proto::admin::v1 as proto;
+use thalweg_proto::security::v1::AuditEvent;
 use thalweg_types::access::Operation;
 use tokio::time::timeout;
 
@@ -33,6 +34,7 @@ const LINES: [(&str, Unit); 4] = [
 /// A lag in time costs a read, so it is looked up only for the groups with the largest lags in records.
 const GROUPS_TIMED_MAX: usize = 20;
 const GROUPS_SHOWN_MAX: usize = 5;
+const OUTAGES_SHOWN_MAX: usize = 5;
 
 /// This page is needed most when a node is silent.
 const LAG_WAIT_MAX: Duration = Duration::from_millis(500);
@@ -50,6 +52,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
                     @let behind = behind(visit, snapshot).await;
                     @if report.failure.is_none() { (health::section(snapshot, &findings_for(visit, snapshot), behind.as_deref(), hides_trouble(visit, snapshot))) }
                     (summary(snapshot))
+                    (outages(&snapshot.facts.outages))
                     (charts(&LINES, &history))
                     @if !snapshot.has_all_groups() { p.quiet { "The lag leaves out some groups." } }
                     section { h2 { "Brokers" } (broker::table(snapshot)) }
@@ -147,6 +150,22 @@ fn summary(snapshot: &Snapshot) -> Markup {
         ("Writable partitions", Some(partitions)),
     ];
     widgets::figures(all.into_iter().filter_map(|(name, value)| Some((name, value?))))
+}
+
+fn outages(all: &[AuditEvent]) -> Markup {
+    let rows = all
+        .iter()
+        .take(OUTAGES_SHOWN_MAX)
+        .map(|it| [text::time(it.time_ms), cell(text::sentence(&it.detail))]);
+    html! {
+        @if !all.is_empty() {
+            section {
+                h2 { "Outages of the last day" }
+                (widgets::table("Outages, the newest first", [Text("Began"), Text("What happened")], rows))
+                @if all.len() > OUTAGES_SHOWN_MAX { p.quiet { "And " (text::counted(all.len() - OUTAGES_SHOWN_MAX, "earlier outage")) "." } }
+            }
+        }
+    }
 }
 
 fn controllers(quorum: &Result<proto::DescribeQuorumResponse, String>) -> Markup {

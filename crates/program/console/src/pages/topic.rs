@@ -20,7 +20,7 @@ use crate::html::{Page, text};
 use crate::problem::Problem;
 use crate::reading;
 use crate::route::{Action, Route};
-use crate::survey::{Snapshot, Subject, is_unwritable};
+use crate::survey::{Snapshot, Subject};
 use crate::visit::Visit;
 
 const TABS: [(Route, &str); 5] = [
@@ -208,7 +208,7 @@ fn replicas(partition: &Partition) -> Markup {
         }
         @if partition.leader.is_none() {
             (badge(Tone::Bad, "no leader"))
-        } @else if is_unwritable(partition) {
+        } @else if !partition.takes_writes() {
             (badge(Tone::Bad, "no writes"))
         }
     }

@@ -95,16 +95,16 @@ impl Replicas {
             broker.copying_count += usize::from(is_behind && is_new);
             broker.out_of_sync_count += usize::from(is_behind && !is_new);
             let is_missed = !is_new && (is_behind || partition.leader.is_none());
-            broker.is_needed |= is_missed && !is_deleted && is_unwritable(partition);
+            broker.is_needed |= is_missed && !is_deleted && !partition.takes_writes();
             broker.is_irreplaceable |= partition.original_count() > live_count;
         }
     }
 
     fn count_partition(&mut self, partition: &Partition, topic: &mut OfTopic) {
         self.partition_count += 1;
-        self.unwritable_count += usize::from(is_unwritable(partition));
+        self.unwritable_count += usize::from(!partition.takes_writes());
         self.leaderless_count += usize::from(partition.leader.is_none());
-        topic.is_unwritable |= is_unwritable(partition);
+        topic.is_unwritable |= !partition.takes_writes();
         topic.is_leaderless |= partition.leader.is_none();
         let out_of_sync_count = partition.out_of_sync().count();
         let in_sync_count = partition.original_count() - out_of_sync_count;
@@ -112,8 +112,4 @@ impl Replicas {
             (topic.in_sync_count, topic.out_of_sync_count) = (in_sync_count, out_of_sync_count);
         }
     }
-}
-
-pub(crate) fn is_unwritable(partition: &Partition) -> bool {
-    partition.leader.is_none() || partition.isr.len() < partition.min_isr as usize
 }

@@ -15,7 +15,8 @@ const LAG_ENTRIES_MAX: u64 = 1_000;
 /// The leader normally hears from each voter many times a second.
 const SILENCE_MS_MAX: i64 = 5_000;
 
-const MAJORITY_ADVICE: &str = "a majority of the voters must be up and reach each other; see `thalweg cluster quorum` and their logs";
+const MAJORITY_ADVICE: &str = "a majority of the voters must be up and reach each other; see `thalweg cluster quorum` and their logs. \
+    If most have lost their disks, see `thalweg controller --help`";
 
 pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     let quorum = match &facts.quorum {
@@ -43,7 +44,11 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         ));
     }
     let Some(leader) = quorum.leader_id else {
-        findings.push(Finding::error(CHECK, "there is no active controller", MAJORITY_ADVICE));
+        findings.push(Finding::error(
+            CHECK,
+            "there is no active controller, because they have no quorum",
+            MAJORITY_ADVICE,
+        ));
         return;
     };
     let voters: Vec<_> = quorum.members.iter().filter(|member| member.voter).collect();
@@ -51,7 +56,9 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     let is_from_leader = voters.iter().any(|voter| voter.lag.is_some());
     // A follower that is left alone goes on naming the last active controller.
     if !is_from_leader && matches!(facts.balance, Some(Err(_))) {
-        let what = format!("controller {leader} was the last active one, and does not respond");
+        let what = format!(
+            "controller {leader} was the last active one, and does not respond: there is no quorum"
+        );
         return findings.push(Finding::error(CHECK, what, MAJORITY_ADVICE));
     }
     let lagging: Vec<_> = voters
@@ -59,6 +66,8 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         .filter(|voter| is_from_leader && is_behind(voter, leader))
         .map(|v| v.controller_id)
         .collect();
+    let learners = quorum.members.iter().filter(|member| !member.voter);
+    let learners: Vec<_> = learners.map(|member| member.controller_id).collect();
     let majority = voters.len() / 2 + 1;
     let may_fail = (voters.len() - lagging.len()).saturating_sub(majority);
     findings.push(if !lagging.is_empty() {
@@ -68,12 +77,15 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
             agreeing(&lagging, "is", "are"),
             counted(may_fail, "more failure")
         );
-        let advice = "check their logs, disks and network; restart those that are down. Replace one \
-                      whose disk is lost with `thalweg cluster remove-voter` and `add-voter`";
+        let advice = "check their logs, disks and network; restart those that are down. One whose disk \
+                      is lost needs only an empty one";
         match may_fail {
             0 => Finding::error(CHECK, what, advice),
             _ => Finding::warning(CHECK, what, advice),
         }
+    } else if !learners.is_empty() {
+        let what = format!("{} {} no vote yet", ids("controller", &learners), agreeing(&learners, "has", "have"));
+        Finding::warning(CHECK, what, "start those that are down: a controller votes as soon as it has caught up")
     } else if voters.len() == 1 {
         Finding::note(
             CHECK,

@@ -86,6 +86,7 @@ fn well() -> Facts {
         balance: Some(Ok(Default::default())),
         moves: Vec::new(),
         watched_for: Duration::from_secs(3),
+        outages: Vec::new(),
     }
 }
 

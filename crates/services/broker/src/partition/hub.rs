@@ -190,9 +190,9 @@ impl PartitionHub {
         self.clock.moment()
     }
 
-    /// Whether the lease has not ended.
+    /// Whether the controller's lease has not ended.
     pub(crate) fn has_lease(&self) -> bool {
-        self.lease.at(self.now()) != thalweg_replication_core::Lease::Ended
+        self.lease.deadline().is_some_and(|end| self.now() < end)
     }
 
     /// Creates the replica of a partition on this broker.

@@ -6,7 +6,7 @@
 use parking_lot::MutexGuard;
 use thalweg_invariants::{ACK_DURABILITY, check};
 use thalweg_panics::Critical;
-use thalweg_replication_core::{AckFailure, Action, Halt, Metadata};
+use thalweg_replication_core::{AckFailure, Action, Halt, Lease, Metadata};
 use thalweg_types::{Moment, Offset};
 
 use super::following::Cut;
@@ -44,7 +44,12 @@ impl Partition {
     /// Takes the lock, and gives the replica the current state of the lease.
     pub(super) fn lock(&self, now: Moment) -> MutexGuard<'_, PartitionInner> {
         let mut inner = self.inner.lock();
-        inner.replica.handle_lease(self.hub.lease.at(now));
+        let lease = self.hub.lease.at(now);
+        inner.replica.handle_lease(lease);
+        if lease != Lease::Sure {
+            let rule = self.hub.lease.rule();
+            inner.replica.handle_confirmations(|broker| rule.is_confirmed_by(broker, now));
+        }
         inner
     }
 }
@@ -169,7 +174,7 @@ impl Entered<'_> {
 
     fn arrange_deadline(&mut self) {
         // Renewing the lease does not wake this partition, so it must poll.
-        let is_awaited = !self.inner.acks.is_empty() && !self.inner.replica.surely_leads();
+        let is_awaited = !self.inner.acks.is_empty() && !self.inner.replica.may_acknowledge_alone();
         let next_look = is_awaited.then(|| self.now.saturating_add_ms(DOUBT_CHECK_INTERVAL_MS));
         let of_replica = self.inner.replica.next_deadline(self.now);
         let Some(deadline) = of_replica.into_iter().chain(next_look).min() else { return };

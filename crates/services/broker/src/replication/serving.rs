@@ -35,7 +35,7 @@ use thalweg_replication_core::{Handshake, HandshakeAnswer, HandshakeRefusal, Ver
 use thalweg_rpc::frames::{Connection, Messages};
 use thalweg_rpc::nodes::node_of;
 use thalweg_rpc::{Error, NodeIdentity, Routes};
-use thalweg_types::{BrokerEpoch, ErrorCode, NodeId, TopicIdPartition};
+use thalweg_types::{BrokerEpoch, ErrorCode, LogIndex, NodeId, TopicIdPartition};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::repairs;
@@ -123,13 +123,32 @@ impl Replication for ReplicationService {
 
     async fn ping(
         &self,
-        _: Request<proto::PingRequest>,
+        request: Request<proto::PingRequest>,
     ) -> Result<Response<proto::PingResponse>, Status> {
-        Ok(Response::new(proto::PingResponse { has_lease: self.0.hub.has_lease() }))
+        let Serving { hub, feed, .. } = &*self.0;
+        Ok(Response::new(proto::PingResponse {
+            has_lease: hub.has_lease(),
+            confirms: request.get_ref().doubts_at.is_some_and(|at| self.0.confirms(LogIndex(at))),
+            applied_index: feed.with_image(|image| image.position().index.0),
+        }))
     }
 }
 
 impl Serving {
+    /// R11. The metadata is read under the lease's lock, so a change either is seen here or sees the promise.
+    fn confirms(&self, doubts_at: LogIndex) -> bool {
+        self.hub.lease.change(|rule| {
+            let (image, now) = (self.feed.image(), self.hub.now());
+            let confirms = rule.promise(image.position().index, doubts_at, now);
+            // A cluster's only broker has no other to ask, so the word of a gateway or a coordinator must do.
+            let is_alone = || image.live_brokers().map(|it| it.id).eq([self.hub.me().node]);
+            if confirms && doubts_at == image.position().index && is_alone() {
+                rule.witness(now);
+            }
+            confirms
+        })
+    }
+
     async fn serve_frames(self: Arc<Self>, connection: Connection) {
         let caller = connection.caller();
         let (requests, sender) = connection.split_requests(REQUEST_BYTES_MAX);

@@ -11,17 +11,19 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use thalweg_controller_client::Registered;
+use thalweg_replication_core::ControllerLease;
 
 use super::ControllerSession;
 
 /// How often to check for contact with a controller while the session is not held.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Runs until it is aborted.
+/// Also keeps the reserve of producer ids. Runs until it is aborted.
 pub(super) async fn hold_session(session: ControllerSession, registered: Registered) {
     let (held, is_held) = watch::channel(false);
     tokio::select! {
         never = session.controller.hold_session(registered, held) => never,
+        never = session.controller.keep_producer_ids((session.node_id, session.broker_epoch)) => never,
         () = doubt_while_alone(&session, is_held) => {}
     }
 }
@@ -40,8 +42,11 @@ async fn doubt_while_alone(session: &ControllerSession, mut held: watch::Receive
         was_held = is_held;
         let is_alone = trouble.borrow().is_some();
         match lost_at.filter(|_| is_alone) {
-            Some(at) => session.hub.lease.doubt(at),
-            None => session.hub.lease.reassure(),
+            Some(at) => {
+                session.hub.lease.change(|rule| rule.doubt(at));
+                session.pings.hurry();
+            }
+            None => session.hub.lease.change(ControllerLease::reassure),
         }
         tokio::select! {
             changed = held.changed() => if changed.is_err() { return },

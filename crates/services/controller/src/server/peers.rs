@@ -31,7 +31,7 @@ impl Raft for Server {
         let (node, mut request) = (node_of(&request), request.into_inner());
         stamp(&mut request.envelope, node);
         if has_another_history(&self.state.feed.image(), &request)? {
-            return Err(status(self.quorum.contradicted_by(request.envelope.as_ref()).await));
+            return Err(status(self.quorum.contradicted_by(&request).await));
         }
         let (time, heard_at) = (request.time.and_then(time_from_proto), self.clock.moment());
         let response = self.quorum.serve_append_entries(request).await.map_err(status)?;

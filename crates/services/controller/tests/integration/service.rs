@@ -136,7 +136,7 @@ async fn a_restart_keeps_topics_ids_and_the_cluster() {
         broker_epoch: first.broker_epoch,
     };
     let block = life.client.allocate_producer_ids(allocate).await.unwrap().into_inner();
-    assert_eq!((block.first_producer_id, block.count), (0, 1000));
+    assert_eq!((block.first_producer_id, block.count), (0, 1_000_000));
     let before = life.handle.feed().image();
     life.stop().await;
 
@@ -166,7 +166,7 @@ async fn a_restart_keeps_topics_ids_and_the_cluster() {
     let allocate =
         proto::AllocateProducerIdsRequest { broker_epoch: again.broker_epoch, ..allocate };
     let block = life.client.allocate_producer_ids(allocate).await.unwrap().into_inner();
-    assert!(block.first_producer_id >= 1000);
+    assert!(block.first_producer_id >= 1_000_000);
     life.stop().await;
 }
 

@@ -23,6 +23,9 @@ use crate::group_markers;
 use crate::groups::GroupTenant;
 use crate::shards::Shards;
 
+/// Each partition has a stock of its own, which it takes from the node's reserve.
+const IDS_PER_ORDER: i64 = 1000;
+
 /// Longest wait for a block of producer ids. Calls that need one wait as long.
 const ALLOCATION_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -103,7 +106,7 @@ impl Outside {
         else {
             return Event::NoProducerIds;
         };
-        let allocating = self.controller.allocate_producer_ids(node_id, broker_epoch);
+        let allocating = self.controller.take_producer_ids((node_id, broker_epoch), IDS_PER_ORDER);
         let allocated = timeout(ALLOCATION_TIME_MAX, allocating).await;
         match allocated.unwrap_or_else(|_| Err(Error::timed_out(ALLOCATION_TIME_MAX))) {
             Ok(ids) => {

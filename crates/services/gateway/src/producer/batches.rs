@@ -111,7 +111,7 @@ pub(super) async fn build(
         Route::Plain
             if order.partition.is_none() && records.entries.iter().any(|it| it.key.is_none()) =>
         {
-            recipe.keyless = shared.rotation.next(partition_count);
+            recipe.keyless = shared.keyless_partition(&order.topic, partition_count);
         }
         Route::Plain => {}
     }

@@ -1,8 +1,6 @@
 //! Reads the audit log: to list it, to verify it, and to suggest ACLs.
 
-use std::collections::HashMap;
-
-use thalweg_audit::{Entry, Suggestions, Verifier};
+use thalweg_audit::{Entry, Kind, Suggestions, Verifier};
 use thalweg_metadata_core::access::AUDIT_TOPIC;
 use thalweg_proto::security::v1 as proto;
 use thalweg_routes::OffsetQuery;
@@ -11,6 +9,7 @@ use thalweg_types::IsolationLevel::ReadUncommitted;
 use thalweg_types::{ErrorCode, Offset, PartitionIndex, Timestamp};
 
 use super::wire;
+use crate::audit_entries::{Entries, Outages};
 use crate::call::Call;
 use crate::convert;
 use crate::decode::{Form, Hidden, decode};
@@ -22,17 +21,14 @@ const READ_BYTES: usize = 256 * 1024;
 /// Reads for one page, so that a filter that matches little does not run into the caller's deadline.
 const READS_PER_PAGE_MAX: usize = 32;
 
+/// A day, and an hour for the callers' clocks.
+const OUTAGES_KEPT_MS: i64 = 25 * 3_600_000;
+
 /// The records that were committed when it began.
 struct Scan<'a> {
     shared: &'a Shared,
     next: Offset,
     end: Offset,
-}
-
-/// Decodes records, and drops the second copy of those that were sent twice.
-#[derive(Default)]
-struct Entries {
-    last_sequences: HashMap<String, u64>,
 }
 
 pub(super) async fn list(
@@ -43,6 +39,16 @@ pub(super) async fn list(
         request;
     let page_size = convert::page_size(page_size)?;
     convert::at_most("the number of kinds", kinds.len(), 100)?;
+    let kept_since_ms = call.shared.clock.now().0 - OUTAGES_KEPT_MS;
+    let asks_outages = kinds == [Kind::Outage.name()] && principal.is_empty();
+    if asks_outages && page_token.is_empty() && since_ms >= kept_since_ms {
+        let mut events = outages(&call.shared, kept_since_ms).await?;
+        events.retain(|event| event.time_ms >= since_ms);
+        let next_page_token =
+            events.get(page_size).map(|it| it.offset.to_string()).unwrap_or_default();
+        events.truncate(page_size);
+        return Ok(proto::ListAuditEventsResponse { events, next_page_token });
+    }
     let mut scan = Scan::since(&call.shared, since_ms).await?;
     if !page_token.is_empty() {
         let invalid = |_| Error::invalid_request("page_token is not from an earlier response");
@@ -68,6 +74,29 @@ pub(super) async fn list(
     }
     let next_page_token = if scan.next < scan.end { scan.next.to_string() } else { String::new() };
     Ok(proto::ListAuditEventsResponse { events, next_page_token })
+}
+
+/// A caller that gives up leaves its progress to the next one.
+async fn outages(shared: &Shared, since_ms: i64) -> Result<Vec<proto::AuditEvent>, Error> {
+    let mut known = shared.outages.lock().await;
+    let mut scan = Scan::since(shared, since_ms).await?;
+    // The log has lost its end in an unclean leader election.
+    if scan.end.0 < known.next {
+        *known = Outages::default();
+    }
+    scan.next = scan.next.max(Offset(known.next));
+    known.events.retain(|event| event.time_ms >= since_ms);
+    while let Some(records) = scan.read().await? {
+        for (offset, value) in records {
+            if Entry::decode(&value).is_ok_and(|entry| entry.event.is(Kind::Outage))
+                && let Some(entry) = known.entries.decode(&value)
+            {
+                known.events.push(event(offset, entry));
+            }
+        }
+        known.next = scan.next.0;
+    }
+    Ok(known.events.clone())
 }
 
 pub(super) async fn verify(
@@ -182,18 +211,5 @@ impl<'a> Scan<'a> {
         tokio::task::yield_now().await;
         let records = decoded.records.into_iter();
         Ok(Some(records.map(|it| (Offset(it.offset), it.value.unwrap_or_default())).collect()))
-    }
-}
-
-impl Entries {
-    /// `None` also for a record that cannot be read, which only verification reports.
-    fn decode(&mut self, value: &[u8]) -> Option<Entry> {
-        let entry = Entry::decode(value).ok()?;
-        match self.last_sequences.get_mut(&entry.chain) {
-            Some(last) if entry.sequence <= *last => return None,
-            Some(last) => *last = entry.sequence,
-            None => drop(self.last_sequences.insert(entry.chain.clone(), entry.sequence)),
-        }
-        Some(entry)
     }
 }

@@ -59,12 +59,15 @@ fn a_broker_that_is_restored_from_a_copy_loses_nothing() {
     assert!(all.iter().any(|ran| ran.figure("restored") == 1), "no disk was put back");
 }
 
-/// With `THALWEG_HOSTS_SECONDS`, every fault in turn for that long. Otherwise two that no test with real processes has.
+/// With `THALWEG_HOSTS_SECONDS`, every fault in turn for that long. Otherwise three that no test with real processes has.
 #[test]
 fn the_cluster_gets_on_while_a_fault_lasts() {
-    const FAULTS: [&str; 8] = [
+    const FAULTS: [&str; 11] = [
         "cut-from-brokers",
         "controller-cut",
+        "no-quorum",
+        "no-controllers",
+        "no-controllers-and-broker",
         "cut-from-controllers",
         "disk-full",
         "disk-hangs",
@@ -75,7 +78,7 @@ fn the_cluster_gets_on_while_a_fault_lasts() {
     let (began, first) = (Instant::now(), number("THALWEG_HOSTS_SEED").unwrap_or(1));
     let time = number("THALWEG_HOSTS_SECONDS").map(Duration::from_secs);
     for (count, fault) in (0..).zip(FAULTS.iter().cycle()) {
-        if time.map_or(count >= 2, |time| count >= 8 && began.elapsed() >= time) {
+        if time.map_or(count >= 3, |time| count >= 11 && began.elapsed() >= time) {
             break;
         }
         running::run(first + count, &["--lasting", fault]).expect_sound();

@@ -32,6 +32,7 @@ impl Broker {
         self.note_incarnation();
         self.image = Image::default();
         self.contact = ControllerLease::new(SESSION_MS, RETURN_MS);
+        self.arrived = super::confirmations::Arrived::default();
         self.lease = Lease::Ended;
         self.streams.clear();
         self.newest.clear();
@@ -158,7 +159,7 @@ impl Broker {
         match self.session {
             None => self.register(env),
             Some((node, epoch)) => {
-                if self.lease == Lease::Ended {
+                if matches!(self.lease, Lease::WithoutQuorum | Lease::Ended) {
                     self.try_another_controller();
                 }
                 self.beat(env, (node, epoch));

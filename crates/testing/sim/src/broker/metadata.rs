@@ -32,10 +32,11 @@ impl Broker {
         if from > self.image.position().index {
             return;
         }
+        self.note_arrival(to);
         let mut news = News { was_ready: self.is_ready(), ..News::default() };
         for index in self.image.position().index.0 + 1..=to.0 {
             let entry = usize::try_from(index - 1).ok().and_then(|at| log.get(at));
-            let Some(records) = entry else { break };
+            let Some(records) = entry.filter(|it| !self.breaks_promise(env, it)) else { break };
             self.apply(env, LogIndex(index), records, &mut news);
             if !self.faults.coalesces {
                 let seen = News { was_ready: self.is_ready(), ..News::default() };

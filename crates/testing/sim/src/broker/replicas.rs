@@ -289,7 +289,7 @@ impl Broker {
         let offsets = part.log.core.offsets();
         // R11: who may have been replaced acknowledges nothing on its own.
         let has_own = match part.log.core.config().durability {
-            _ if !part.replica.surely_leads() => Offset::ZERO,
+            _ if !part.replica.may_acknowledge_alone() => Offset::ZERO,
             Durability::Fsync => offsets.recovery_point(),
             Durability::Replicated => offsets.log_end(),
         };

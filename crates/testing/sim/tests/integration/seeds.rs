@@ -98,7 +98,7 @@ fn every_planted_bug_is_found() {
             || bug.is_of_mirrors()
             || bug.is_of_gateways()
             || bug.is_of_balancing()
-            || bug.is_of_reassignments()
+            || bug.is_of_the_model()
     };
     for bug in Mutant::ALL.iter().filter(|bug| !is_elsewhere(bug)) {
         match seeds_to_find(*bug, BUG_SEEDS_MAX) {

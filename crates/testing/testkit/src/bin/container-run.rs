@@ -10,7 +10,8 @@
 //!   compose       Compose's own commands and the scripts mean one cluster
 //!   application   the sample that includes the cluster, plain and secured
 //!   last-release  clusters that 0.4.0 and the last release have made, under today's files
-//!   lost-files    a broker and a controller lose their files, and are replaced as the guide says
+//!   lost-files    a broker and controllers lose their files, and are replaced as the guides say
+//!   no-controllers  all controllers are dead for ten minutes, or THALWEG_OUTAGE_SECONDS, under the load of `cluster test`
 //!   sequences     a seeded sequence of up, down, restart, kill, scaling and rolling-restart
 //!   scaling       Compose's `--scale` from three brokers to six and back, under load
 //!   secure        `make up SECURE=1`: users get in, strangers do not, and the scripts still work
@@ -23,14 +24,14 @@
 //!   kubernetes, kubernetes-racks, kubernetes-figures      the chart; only within `scripts/test-kubernetes`
 //! ```
 //!
-//! Without a word the parts run in two lanes at once, each with a cluster of its own: they mostly wait. Then `scaling` and `failover` run alone,
+//! Without a word the parts run in two lanes at once, each with a cluster of its own: they mostly wait. Then `scaling`, `failover` and `no-controllers` run alone,
 //! because they measure time.
 
 use std::env;
 use std::io::{BufRead as _, BufReader, pipe};
 use std::process::{Command, ExitCode};
 use std::thread;
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use thalweg_testkit::container_run::{Report, Taken};
 use thalweg_testkit::containers::Containers;
@@ -55,7 +56,7 @@ fn main() -> ExitCode {
     let image = env::var("THALWEG_IMAGE").unwrap_or_else(|_| "thalweg:latest".to_owned());
     let parts: Vec<String> = env::args().skip(1).collect();
     let is_well = if parts.is_empty() {
-        run_lanes() & run_each(&["scaling", "failover"])
+        run_lanes() & run_each(&["scaling", "failover", "no-controllers"])
     } else {
         parts.iter().all(|part| run(part, &image))
     };
@@ -136,6 +137,12 @@ fn run(part: &str, image: &str) -> bool {
         }
         "lost-files" => {
             container_run::lost_files(image);
+            true
+        }
+        "no-controllers" => {
+            let seconds =
+                env::var("THALWEG_OUTAGE_SECONDS").map_or(600, |it| it.parse().expect("a number"));
+            container_run::no_controllers(image, Duration::from_secs(seconds));
             true
         }
         "sequences" => {

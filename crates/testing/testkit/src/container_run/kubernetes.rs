@@ -35,6 +35,7 @@ refused() { if said="$(eval "$2" 2>&1)"; then return 1; fi; grep -F -e "$1" <<<"
 registry() { curl -sS --fail --cacert "$THALWEG_CA" --user "admin:$(cat "$THALWEG_PASSWORD_FILE")" "https://10.88.0.1:30080/registry/$@"; }
 upgrade() { helm upgrade thalweg deploy/helm/thalweg --reset-then-reuse-values "$@"; }
 brokers() { thalweg cluster nodes | awk '$2 == "broker" && ('"$1"')' | wc -l; }
+whole() { soon 'thalweg doctor | grep "loss of 1 of 3 voters"'; }
 settled() {
     soon '[ -z "$(kubectl get pods --no-headers | grep -v -E "1/1 +Running|Completed|-(fit|check)-")" ]'
     soon '[ "$(brokers "\$3 != \"live\" || \$7 > 0")" = 0 ]'
@@ -69,7 +70,7 @@ registry subjects/numbers-value/versions --json '{"schema": "\"long\""}'
 /// Its name, what comes before the guide's block of that name, and what after. A step that begins with `!` has no block.
 type Step = (&'static str, &'static str, &'static str);
 
-const STEPS: [Step; 11] = [
+const STEPS: [Step; 13] = [
     ("restart", "", "settled"),
     (
         "upgrade",
@@ -104,6 +105,17 @@ const STEPS: [Step; 11] = [
            soon 'ID="$(kubectl logs thalweg-broker-1 | grep -o -m 1 "replace-broker [0-9]*" | cut -d " " -f 2)"; [ -n "$ID" ]'"#,
         r#"settled; [ "$(brokers 1)" = 3 ]; [ "$(thalweg consume others | wc -l)" = 100000 ]
            registry subjects/numbers-value/versions/latest | grep long"#,
+    ),
+    (
+        "!lost-controller-volume",
+        "kubectl delete pvc data-thalweg-controller-1 --wait=false; kubectl delete pod thalweg-controller-1",
+        "settled; whole",
+    ),
+    (
+        "force-quorum",
+        "kubectl delete pvc data-thalweg-controller-{2,3} --wait=false; kubectl delete pod thalweg-controller-{2,3}
+         soon 'thalweg doctor | grep \"no quorum\"'; SURVIVOR=thalweg-controller-1",
+        "settled; whole; registry subjects/numbers-value/versions/latest | grep long",
     ),
     (
         "renew",

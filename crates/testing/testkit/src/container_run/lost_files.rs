@@ -1,6 +1,4 @@
-//! The steps for Compose in docs/guides/replace-disk.md: a broker and a controller lose their files, and no record is lost.
-
-use std::fs;
+//! The steps for Compose in docs/guides/replace-disk.md: a broker and controllers lose their files, and no record is lost.
 
 use serde_json::Value;
 
@@ -37,12 +35,17 @@ pub fn lost_files(image: &str) {
     let printed = clone.run(&format!("OLD_ID={id} CONTAINER={host}\n{steps}"));
     assert!(printed.trim_end().ends_with("gone"), "{printed}");
 
-    delete(&clone, "controller-3", "*");
-    fs::write(clone.path().join("compose.override.yaml"), script(PAGE, "compose-controller-id"))
-        .expect("it is ours");
-    clone.run(&script(PAGE, "compose-controller").replace("thalweg_", &format!("{PROJECT}_")));
+    clone.run(&own(&script(PAGE, "compose-controller")));
+    expect_three_voters(&clone);
+    clone.run(&own("docker compose down; docker volume rm thalweg_controller-1; docker compose up --detach --wait"));
+    expect_three_voters(&clone);
 
-    // Without the first controller, only the new one can make a majority.
+    clone.run(&own("docker compose rm --stop --force controller-2 controller-3
+                    docker volume rm thalweg_controller-2 thalweg_controller-3"));
+    clone.run(&script("docs/guides/recovery.md", "compose-force-quorum"));
+    expect_three_voters(&clone);
+
+    // Without the first controller, only the new ones can make a majority.
     clone.run("scripts/rolling-restart controller-3; docker compose down");
     clone.run("docker compose up --detach --wait; docker compose stop controller-1");
     clone.run(&format!("{CLI} topic create after; docker compose up --detach --wait"));
@@ -58,6 +61,16 @@ pub fn lost_files(image: &str) {
 
     clone.run("docker compose down --volumes");
     clone.assert_nothing_is_left();
+}
+
+fn own(commands: &str) -> String {
+    commands.replace("thalweg_", &format!("{PROJECT}_"))
+}
+
+fn expect_three_voters(clone: &Checkout) {
+    wait_until("the quorum is whole", || {
+        clone.run(&format!("{CLI} doctor || true")).contains("loss of 1 of 3 voters")
+    });
 }
 
 /// The image has no shell, so this takes the base of its build.

@@ -4,6 +4,7 @@
 
 mod brokers;
 mod controllers;
+mod no_quorum;
 mod schemas;
 mod standalone;
 
@@ -49,7 +50,7 @@ fn follow_in(
     let programs = Path::new(thalweg.get_program()).parent().expect("a program is in a folder");
     let page = match tag {
         "back-up" | "export" | "import" | "verify" | "remove-folder" => "docs/guides/backups.md",
-        "remove-voter" | "add-voter" => "docs/guides/replace-disk.md",
+        "remove-voter" | "add-voter" => "docs/guides/operations.md",
         "replace-disk" => "docs/reference/command-line.md",
         _ => "docs/guides/recovery.md",
     };

@@ -112,6 +112,35 @@ fn missing(ids: &[i32]) -> HealthReport {
 }
 
 #[test]
+fn a_broker_that_most_gateways_miss_is_cut_off() {
+    let cases: [(&[&[i32]], bool); 5] = [
+        (&[&[1]], true),
+        (&[&[1], &[]], false),
+        (&[&[1], &[1], &[]], true),
+        (&[&[1], &[1, 2, 3], &[]], false),
+        (&[&[1, 2], &[1, 2]], false),
+    ];
+    for (missed, is_cut_off) in cases {
+        let mut watched = Watched::of_brokers(3);
+        let gateways = Vec::from_iter((10..).zip(missed).map(|(number, missed)| {
+            let request = RegisterNode { role: NodeRole::Gateway, past: None, ..broker(number) };
+            let id = watched.cluster.register(&request).unwrap().node_id;
+            watched.cluster.unfence(id);
+            (id, missing(missed))
+        }));
+        for _ in 0..12 {
+            for (id, report) in &gateways {
+                let now = Moment(watched.now_ms);
+                watched.health.judge(&watched.cluster.image, *id, report.clone(), now);
+            }
+            watched.report(BEAT_MS, &[]);
+        }
+        assert_eq!(watched.degraded(), Vec::from_iter(is_cut_off.then_some((1, CutOff))));
+        assert_eq!(watched.roles("t").0 != 1, is_cut_off, "{missed:?}");
+    }
+}
+
+#[test]
 fn a_degraded_leader_hands_over_stays_out_and_returns_when_it_is_well() {
     let cases = [
         (DiskFull, 1_000, vec![full()]),

@@ -232,6 +232,20 @@ fn the_only_replica_leads_again_after_a_restart_under_a_new_epoch() {
 }
 
 #[test]
+fn the_only_replica_leads_again_after_a_crash_during_its_move() {
+    for (durability, replicas) in [("fsync", &[2, 1][..]), ("replicated", &[1])] {
+        let mut cluster = Cluster::of_brokers(2);
+        cluster.create_on("t", &[1], &[("thalweg.durability", durability)]);
+        cluster.reassign("t", Some(&[2])).unwrap();
+        cluster.fence(NodeId(1));
+        cluster.register(&broker(1)).unwrap();
+        cluster.unfence(NodeId(1));
+        let after = cluster.partition("t");
+        assert_eq!((after.leader, &after.replicas), (Some(NodeId(1)), &nodes(replicas)));
+    }
+}
+
+#[test]
 fn a_suspect_replica_is_never_elected() {
     let mut cluster = Cluster::of_brokers(1);
     let topic_id = cluster.create_on("t", &[1], &[]);
@@ -334,7 +348,7 @@ fn producer_ids_come_in_blocks_and_never_twice() {
         Ok::<_, Error>(decision.response.first)
     };
     assert_eq!(allocate(epoch), Ok(ProducerId(0)));
-    assert_eq!(allocate(epoch), Ok(ProducerId(1000)));
+    assert_eq!(allocate(epoch), Ok(ProducerId(1_000_000)));
     assert_eq!(allocate(BrokerEpoch(0)).unwrap_err().code(), ErrorCode::StaleBrokerEpoch);
 }
 

@@ -67,11 +67,15 @@ impl<'a> Creation<'a> {
             configs: describe_topic(&self.image, topic_id, None, settings),
         };
         let full_factor = self.full_factor(request).map_or(0, |it| it.unsigned_abs().into());
+        // Nobody has asked for the audit log, so it must not keep a cluster from shrinking.
+        let least_factor = self.image.is_audit_topic(&request.name).then_some(1);
         for (partition, replicas) in (0..).map(PartitionIndex).zip(assigned) {
             let is_live = |id| self.image.is_live(id);
             let minimum = config.min_in_sync_replicas;
             let state = Partition {
-                factor_range: self.image.factor_range(replicas.len(), full_factor),
+                factor_range: self
+                    .image
+                    .factor_range(least_factor.unwrap_or(replicas.len()), full_factor),
                 ..Partition::new(replicas, is_live, minimum, config.durability)
             };
             records.push(Record::PartitionRegistered { topic_id, partition, state });

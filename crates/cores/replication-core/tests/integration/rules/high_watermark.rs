@@ -201,6 +201,27 @@ fn a_leader_that_may_have_been_replaced_takes_records_and_vouches_for_nothing_el
     assert_eq!(bench.replica.true_high_watermark(), None);
 }
 
+/// R11.
+#[test]
+fn without_a_quorum_a_leader_goes_on_while_all_its_in_sync_followers_confirm_it() {
+    let mut bench = Bench::leading();
+    bench.connect(2, 10);
+    let session = bench.connect(3, 10);
+    bench.replica.handle_lease(Lease::WithoutQuorum);
+    bench.replica.handle_confirmations(|node| node == NodeId(2));
+    assert_eq!(bench.replica.true_high_watermark(), None, "broker 3 may have taken over");
+    bench.replica.handle_confirmations(|_| true);
+    assert_eq!(bench.replica.true_high_watermark(), Some(Offset(10)));
+    assert!(
+        bench.replica.admit_append(Acks::All).is_ok() && !bench.replica.may_acknowledge_alone()
+    );
+
+    bench.replica.handle_follower_gone(NodeId(3), session);
+    let refusal = AppendRefusal::NoQuorum { follower: NodeId(3) };
+    assert_eq!(bench.replica.admit_append(Acks::Leader), Err(refusal));
+    assert!(bench.replica.may_serve_readers());
+}
+
 /// R12.
 #[test]
 fn a_leader_that_shuts_down_takes_nothing_but_still_commits() {

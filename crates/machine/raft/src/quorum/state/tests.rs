@@ -71,7 +71,7 @@ impl Member {
         let (quorum, _) = self.start().await.unwrap();
         propose(&quorum, kept).await;
         // After twenty entries a snapshot is taken, and the log is purged in the background.
-        while kept > 20 && quorum.engine.log_id_at(0).is_some() {
+        while kept > 20 && quorum.engine.log().log_id_at(0).is_some() {
             tokio::time::sleep(PAUSE).await;
         }
         let log = fs::read(self.log()).unwrap();

@@ -9,11 +9,13 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use thalweg_env::fs::{Fs, SimFs};
 use thalweg_raft::{
-    ChangeError, CorruptState, KvChange, KvKind, Leadership, Position, Quorum, QuorumOptions,
-    StartError, StateMachine, Voter,
+    ChangeError, CorruptState, ForceError, KvChange, KvKind, Leadership, Position, Quorum,
+    QuorumOptions, StartError, StateMachine, Voter,
 };
 use thalweg_testkit::assert_in_time;
 use thalweg_types::{DirId, LogIndex, NodeId, Uuid};
+
+use tokio::task::JoinSet;
 
 use super::wires::Wires;
 
@@ -82,6 +84,8 @@ pub(crate) struct Place {
     pub(crate) disk: SimFs,
     dir_id: DirId,
     pub(crate) quorum: Option<Arc<Quorum>>,
+    /// What a controller does for its member in this life.
+    tasks: JoinSet<()>,
     pub(crate) applied: Arc<Mutex<Applied>>,
 }
 
@@ -127,8 +131,7 @@ impl Cluster {
         for id in ids {
             cluster.start(id).await.unwrap();
         }
-        cluster.form().await;
-        cluster.leader().await;
+        cluster.whole().await;
         cluster
     }
 
@@ -138,13 +141,14 @@ impl Cluster {
             disk: SimFs::new(seed * 100 + id),
             dir_id: DirId(Uuid::from_random_bits(bits.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c))),
             quorum: None,
+            tasks: JoinSet::new(),
             applied: Arc::default(),
         };
         self.places.insert(id, place);
     }
 
-    pub(crate) async fn start(&mut self, id: u64) -> Result<(), StartError> {
-        let place = self.places.get_mut(&id).unwrap();
+    fn options(&self, id: u64) -> QuorumOptions {
+        let place = &self.places[&id];
         let fs: Arc<dyn Fs> = Arc::new(place.disk.clone());
         let mut options = QuorumOptions::new("/quorum", fs, NodeId(i32::try_from(id).unwrap()));
         options.new_dir_id = place.dir_id;
@@ -155,20 +159,61 @@ impl Cluster {
         options.entries_kept = 10;
         options.heartbeat_interval = HEARTBEAT;
         options.election_timeout = ELECTION;
-        place.applied = Arc::default();
-        let ledger = Ledger { truth: self.truth.clone(), applied: Arc::clone(&place.applied) };
-        let quorum = Arc::new(Quorum::open(options, ledger, self.wires.wire(id)).await?);
+        options
+    }
+
+    async fn open(&mut self, id: u64) -> Result<Quorum, StartError> {
+        let applied = Arc::default();
+        self.places.get_mut(&id).unwrap().applied = Arc::clone(&applied);
+        let ledger = Ledger { truth: self.truth.clone(), applied };
+        Quorum::open(self.options(id), ledger, self.wires.wire(id)).await
+    }
+
+    pub(crate) async fn start(&mut self, id: u64) -> Result<(), StartError> {
+        let (quorum, voters) = (Arc::new(self.open(id).await?), self.voters.clone());
         self.wires.plug_in(id, &quorum);
-        place.quorum = Some(quorum);
+        let place = self.places.get_mut(&id).unwrap();
+        place.quorum = Some(Arc::clone(&quorum));
+        place.tasks.spawn(async move {
+            while quorum.form(&voters).await.is_err() {
+                tokio::time::sleep(ELECTION).await;
+            }
+            loop {
+                tokio::time::sleep(ELECTION).await;
+                // What fails is tried again.
+                let _ = quorum.replace_lost_disks(|_| Ok(())).await;
+            }
+        });
         Ok(())
     }
 
-    /// Everybody who is up finds or makes the quorum.
-    pub(crate) async fn form(&self) {
-        let forming = self.up().map(|(_, quorum)| quorum.form(&self.voters));
-        let formed = tokio::time::timeout(PATIENCE, futures_util::future::join_all(forming)).await;
-        for formed in formed.unwrap() {
-            formed.unwrap();
+    /// For a member that is down. What it lacks is no part of the truth any more.
+    pub(crate) async fn force(&mut self, id: u64) -> Result<(), ForceError> {
+        let quorum = self.open(id).await?;
+        let checked = quorum.check_force().await;
+        if checked.is_ok() {
+            let last = quorum.describe().last.unwrap().0;
+            self.acknowledged.retain(|index, _| *index <= last);
+            self.truth.0.lock().retain(|index, _| *index <= last);
+            let new_dir_id = DirId(Uuid::from_random_bits(u128::from(last) << 80));
+            quorum.force(&QuorumOptions { new_dir_id, ..self.options(id) }).await?;
+        }
+        quorum.shutdown().await;
+        checked.map(drop)
+    }
+
+    /// Waits until all members that are up are voters with their present disks.
+    pub(crate) async fn whole(&mut self) {
+        let waiting = tokio::time::Instant::now();
+        loop {
+            let leader = self.leader().await;
+            let members = self.quorum(leader).describe().members;
+            let votes = |own| members.iter().any(|it| it.is_voter && it.member == own);
+            if self.up().all(|(_, quorum)| votes(quorum.own().clone())) {
+                return self.settle().await;
+            }
+            assert_in_time!(waiting.elapsed() < PATIENCE, "the quorum is not whole: {members:?}");
+            tokio::time::sleep(HEARTBEAT).await;
         }
     }
 
@@ -176,6 +221,7 @@ impl Cluster {
     pub(crate) async fn crash(&mut self, id: u64) {
         self.wires.unplug(id);
         let place = self.places.get_mut(&id).unwrap();
+        place.tasks.shutdown().await;
         place.disk.restart_after_power_cut();
         if let Some(quorum) = place.quorum.take() {
             quorum.shutdown().await;
@@ -319,6 +365,7 @@ impl Cluster {
 
     pub(crate) async fn stop(mut self) {
         for place in self.places.values_mut() {
+            place.tasks.shutdown().await;
             if let Some(quorum) = place.quorum.take() {
                 quorum.shutdown().await;
             }

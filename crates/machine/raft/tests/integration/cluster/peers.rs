@@ -53,7 +53,9 @@ async fn messages_for_or_from_another_disk_are_refused() {
     assert!(matches!(refused, PeerError::NotTheTarget { .. }), "{refused}");
     let refused = two.serve_vote(request(envelope(&source, cluster.quorum(3).own()))).await;
     assert!(matches!(refused, Err(PeerError::NotTheTarget { .. })), "{refused:?}");
-    let refused = two.serve_pre_vote(request(envelope(&wiped(&source), &target))).await;
+    // With a later log, it would be a disk that was let in while this member was away.
+    let replaced = request(envelope(&wiped(&source), &target));
+    let refused = two.serve_pre_vote(proto::VoteRequest { last_log_id: None, ..replaced }).await;
     assert!(matches!(refused, Err(PeerError::AnotherDisk { node_id: 1, .. })), "{refused:?}");
     let refused = two.serve_vote(request(envelope(&target, &target))).await;
     assert!(matches!(refused, Err(PeerError::AnotherDisk { node_id: 2, .. })), "{refused:?}");

@@ -8,9 +8,10 @@ use crate::arguments::values::Since;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Audit {
-    /// Show authentications, refused operations and changes, oldest first.
+    /// Show authentications, refusals, changes and the cluster's history, oldest first.
     #[command(after_help = "Examples:
   thalweg audit list --since 1h --kind refused,login-failed
+  thalweg audit list --since 1d --kind outage,cluster
   thalweg audit list alice --output json
 
 JSON output has one object per line.")]
@@ -33,7 +34,7 @@ pub(crate) struct Events {
     pub(crate) since: Option<Since>,
     /// Only events of these kinds.
     #[arg(long = "kind", value_name = "KIND", value_delimiter = ',')]
-    #[arg(value_parser = ["login", "login-failed", "refused", "rehearsed", "change", "lost"])]
+    #[arg(value_parser = ["login", "login-failed", "refused", "rehearsed", "change", "cluster", "outage", "lost"])]
     pub(crate) kinds: Vec<String>,
     #[command(flatten)]
     pub(crate) output: Output,

@@ -41,6 +41,7 @@ fn look(
     });
     let now_ms = previous.map_or(0, |(_, time_ms)| time_ms + 2000);
     let facts = Facts {
+        outages: Vec::new(),
         cluster: proto::DescribeClusterResponse { nodes: nodes.collect(), ..Default::default() },
         topics: vec![proto::TopicDescription { name, topic_id, partitions, ..Default::default() }],
         storage: proto::DescribeStorageResponse {

@@ -2,6 +2,7 @@
 //!
 //! Heartbeats renew it. A partition reads it whenever it is entered, so its expiry needs no timer and reaches all partitions at once.
 
+use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -12,9 +13,8 @@ use thalweg_types::Moment;
 #[derive(Debug)]
 pub(crate) struct Lease {
     rule: Mutex<ControllerLease>,
-    /// The rule's two deadlines in milliseconds; 0 before the first confirmation. The second is never before the first.
+    /// In milliseconds; 0 before the first confirmation. It spares the partitions the lock while all is well.
     sure_until: AtomicU64,
-    ends_at: AtomicU64,
 }
 
 impl Lease {
@@ -22,7 +22,7 @@ impl Lease {
     pub(crate) fn new(session_timeout: Duration, return_timeout: Duration) -> Self {
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let rule = ControllerLease::new(ms(session_timeout), ms(return_timeout));
-        Self { rule: Mutex::new(rule), sure_until: AtomicU64::new(0), ends_at: AtomicU64::new(0) }
+        Self { rule: Mutex::new(rule), sure_until: AtomicU64::new(0) }
     }
 
     /// A heartbeat sent at `sent_at` was answered with success.
@@ -30,32 +30,32 @@ impl Lease {
         self.change(|rule| rule.confirm(sent_at));
     }
 
-    /// The session stream ended at `at`, and no controller is reachable.
-    pub(crate) fn doubt(&self, at: Moment) {
-        self.change(|rule| rule.doubt(at));
+    pub(crate) fn rule(&self) -> impl Deref<Target = ControllerLease> {
+        self.rule.lock()
     }
 
-    /// Contact with a controller is back.
-    pub(crate) fn reassure(&self) {
-        self.change(ControllerLease::reassure);
-    }
-
-    fn change(&self, change: impl FnOnce(&mut ControllerLease)) {
+    pub(crate) fn change<T>(&self, change: impl FnOnce(&mut ControllerLease) -> T) -> T {
         let mut rule = self.rule.lock();
-        change(&mut rule);
+        let changed = change(&mut rule);
         self.sure_until.store(rule.sure_until().map_or(0, |at| at.0), Ordering::Release);
-        self.ends_at.store(rule.deadline().map_or(0, |at| at.0), Ordering::Release);
+        changed
     }
 
     pub(crate) fn at(&self, now: Moment) -> State {
-        match () {
-            () if now.0 < self.sure_until.load(Ordering::Acquire) => State::Sure,
-            () if now.0 < self.ends_at.load(Ordering::Acquire) => State::InDoubt,
-            () => State::Ended,
+        if now.0 < self.sure_until.load(Ordering::Acquire) {
+            State::Sure
+        } else {
+            self.rule().at(now)
         }
     }
 
-    /// When the lease ends unless it is confirmed again; `None` before the first confirmation.
+    /// Whether it is not sure, and most brokers have lately had no controller.
+    pub(crate) fn is_witnessed(&self, now: Moment) -> bool {
+        let rule = self.rule();
+        !rule.has_controller(now) && rule.witnessed_until().is_some_and(|until| now < until)
+    }
+
+    /// When the controller's lease ends unless it is confirmed again; `None` before the first confirmation.
     pub(crate) fn deadline(&self) -> Option<Moment> {
         self.rule.lock().deadline()
     }
@@ -74,10 +74,10 @@ mod tests {
         assert_eq!(lease.at(Moment(1_750)), State::InDoubt);
         assert_eq!(lease.at(Moment(7_000)), State::Ended);
         assert_eq!(lease.deadline(), Some(Moment(7_000)));
-        lease.doubt(Moment(2_000));
+        lease.change(|rule| rule.doubt(Moment(2_000)));
         assert_eq!(lease.at(Moment(2_749)), State::InDoubt);
         assert_eq!(lease.at(Moment(2_750)), State::Ended);
-        lease.reassure();
+        lease.change(ControllerLease::reassure);
         assert_eq!(lease.at(Moment(2_750)), State::InDoubt);
     }
 }

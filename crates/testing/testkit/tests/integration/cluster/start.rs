@@ -32,30 +32,25 @@ fn a_broker_waits_for_controllers_and_says_so() {
 
 /// A voter's promises are on its disk.
 #[test]
-fn a_controller_without_its_own_disk_does_not_vote() {
+fn a_controller_shares_its_disk_with_nobody_and_rejoins_without_it() {
     let _alone = alone();
     let shape = Shape::new(3, 0, 0);
     let Some(mut cluster) = Cluster::start("a controller's disk", &shape) else { return };
     let third = Party::Controller(3);
 
-    // Another process with the id of one that lives, on the same disk and on one of its own.
     let own = cluster.data_directory(third);
-    let other = own.with_extension("other");
-    for (data, why) in [(&own, "is in use by another process"), (&other, "with another disk")] {
-        let mut twin = cluster.bare_command(third);
-        twin.arg(format!("--data-dir={}", data.display()));
-        let said = finish(&mut twin, b"").expect_failure();
-        assert!(said.contains(why), "{said}");
-    }
+    let mut twin = cluster.bare_command(third);
+    let said = finish(twin.arg("--data-dir").arg(&own), b"").expect_failure();
+    assert!(said.contains("is in use by another process"), "{said}");
 
     cluster.kill(third);
     std::fs::remove_dir_all(&own).expect("a directory of ours");
-    cluster.spawn(third);
-    assert_eq!(cluster.wait_end(third).code(), Some(1));
-    let said = cluster.log(third);
-    assert!(said.contains("node 3 is a member of the quorum with disk"), "{said}");
-    assert!(said.contains("Restore the old disk"), "{said}");
-    cluster.wait_active_controller(None);
+    cluster.restart(third);
+    // Only with its vote is there a majority now.
+    let active = cluster.wait_active_controller(None);
+    let killed = if active == 3 { 1 } else { active };
+    cluster.kill(Party::Controller(killed));
+    cluster.wait_active_controller(Some(killed));
 }
 
 #[test]

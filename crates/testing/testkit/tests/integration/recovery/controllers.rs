@@ -7,7 +7,7 @@ use super::*;
 const COORDINATOR: Party = Party::Coordinator(1);
 const CURE: &str = "thalweg cluster recover";
 
-fn start_waiting(cluster: &mut Cluster, brokers: &[Party]) {
+pub(super) fn start_waiting(cluster: &mut Cluster, brokers: &[Party]) {
     for broker in brokers {
         cluster.spawn(*broker);
         cluster.wait_readiness(*broker, false, CURE);
@@ -23,7 +23,7 @@ fn start_newest_first(cluster: &mut Cluster, oldest_first: &[Party]) {
 }
 
 /// The page's steps, for brokers that wait.
-fn recover(cluster: &mut Cluster) -> String {
+pub(super) fn recover(cluster: &mut Cluster) -> String {
     wait_for_advice(cluster, CURE);
     let plan = follow(cluster, "recovery-plan", &[]).expect_success();
     assert!(plan.contains("Nothing was changed"), "{plan}");
@@ -35,7 +35,12 @@ fn recover(cluster: &mut Cluster) -> String {
 }
 
 /// Commits an offset and a transaction, which needs the coordinator's epochs and a new producer id.
-fn coordinate(cluster: &Cluster, client: Client, topic: &str, tag: &str) -> BTreeSet<String> {
+pub(super) fn coordinate(
+    cluster: &Cluster,
+    client: Client,
+    topic: &str,
+    tag: &str,
+) -> BTreeSet<String> {
     let mut transact = client.command(cluster.bootstrap(), "transact", &["writer", topic]);
     let said = finish(&mut transact, format!("send {topic} 0 {tag}\ncommit\n").as_bytes());
     assert!(said.expect_success().contains("committed"));
@@ -174,8 +179,9 @@ fn a_survivor_that_starts_last_stops_and_is_replaced() {
         cluster.spawn(CONTROLLERS[0]);
         assert!(!cluster.wait_end(CONTROLLERS[0]).success());
         let said = cluster.log(CONTROLLERS[0]);
-        assert!(said.contains("another history") && said.contains("remove-voter"), "{said}");
-        replace_voter(cluster, 1);
+        assert!(said.contains("another history") && said.contains("start it again"), "{said}");
+        lose_disk(cluster, CONTROLLERS[0]);
+        cluster.restart(CONTROLLERS[0]);
         start_waiting(cluster, &BROKERS);
         recover(cluster);
     });

@@ -122,6 +122,15 @@ async fn every_kind_of_node_checks_its_clients_and_a_gateway_alone_serves_nobody
         }
         sleep(Duration::from_millis(200)).await;
     };
+    // While nobody reaches a controller, no right can be revoked. The sleep outlasts the gateway's session.
+    let cut = |party| cluster.network().set_between(party, Party::Controller(1), Fault::Cut);
+    [gateway, Party::Broker(1)].into_iter().for_each(cut);
+    sleep(Duration::from_secs(3)).await;
+    timeout(PATIENCE, is_served(true)).await.expect("the gateway serves without a quorum");
+    cluster.network().heal();
+    cut(gateway);
+    timeout(PATIENCE, is_served(false)).await.expect("a broker has a controller, so it stops");
+
     cluster.isolate(gateway, Fault::Cut);
     timeout(PATIENCE, is_served(false)).await.expect("the gateway stops serving");
     assert!(cluster.log(gateway).contains("lost contact with the controllers"));
