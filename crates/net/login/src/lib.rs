@@ -34,7 +34,7 @@ pub use exchange::{Exchange, Login, MESSAGE_BYTES_MAX, Step};
 pub use http::HttpSession;
 pub use log_limit::LogLimit;
 pub use policy::{Policy, Stranger, TooManyStrangers};
-pub use room::{Memory, Room, Taken};
+pub use room::{Descriptors, Memory, Room, Taken};
 pub use roster::{Connected, Names, Roster, RosterEntry};
 pub use thalweg_auth::{Failure, Mechanism, Users};
 pub use ticket::Ticket;

@@ -290,7 +290,7 @@ pub(super) async fn serve(
         } else {
             machine.policy.clone()
         }),
-        connections_max: machine.open_files.connections_max("gRPC", grpc.connections_max),
+        connections_max: grpc.connections_max,
         connections_per_ip_max: grpc.connections_per_ip_max,
         room: machine.room.clone(),
         calls_max: grpc.calls_max,

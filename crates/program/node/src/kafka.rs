@@ -104,9 +104,13 @@ impl Listeners {
         let accepts_secrets = move |caller: &_| logins.accepts_secrets(caller);
         let authorizer = machine.authorizer(feed);
         let quotas = KafkaQuotas(authorizer.meters().clone());
-        let connections_max = machine.open_files.connections_max("Kafka", options.connections_max);
-        let options =
-            ListenerOptions { quotas: Some(Arc::new(quotas)), connections_max, ..options };
+        let options = ListenerOptions {
+            quotas: Some(Arc::new(quotas)),
+            // Connections wait for a thread before they take their room, and have their descriptors meanwhile.
+            connections_max: options.connections_max.min(machine.connections.total_max),
+            room: options.room.with_descriptors(machine.connections.clone()),
+            ..options
+        };
         let backend = Gate::new(backend, authorizer, accepts_secrets);
         let acceptor = machine.tls_acceptor(Application::Kafka, options.connections_max);
         let with_login = machine.policy.clone().with_login(options.connections_max);

@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use super::error::StartError;
 use super::gateway_memory::{self, Shares};
 use super::logins;
-use super::open_files::OpenFiles;
+use super::open_files::{Connections, OpenFiles};
 use super::secrecy::Secrecy;
 
 /// How long a node for tests waits for the open calls of clients that a test has left behind.
@@ -41,12 +41,13 @@ pub(super) struct Machine {
     pub(super) readiness: Readiness,
     pub(super) audit: Recorder,
     pub(super) open_files: OpenFiles,
+    pub(super) connections: Connections,
     pub(super) authenticator: Authenticator,
     /// For the Kafka and gRPC listeners.
     pub(super) policy: Policy,
     /// A gateway's memory for calls and connections.
     pub(super) calls: Budget,
-    /// The way to it for listeners. It has no limit in a process without a gateway.
+    /// The way to it for listeners. Without a gateway, it limits only their descriptors.
     pub(super) room: Room,
     /// Decides who may see metrics. Empty until [`Self::know_users`].
     pub(super) watchers: Arc<OnceLock<(Feed, Authorizer)>>,
@@ -88,8 +89,12 @@ impl Machine {
         let secrecy = Secrecy::new(settings, service, Arc::clone(&watchers));
         let guard = secrecy.clone();
         registry.guard_names(move |caller| guard.shows_names_to(caller));
+        let open_files = OpenFiles::raise(service);
+        let connections = open_files.connections();
+        let room = if has_gateway { gateway_memory::room(&calls) } else { Room::default() };
         Ok(Self {
-            room: if has_gateway { gateway_memory::room(&calls) } else { Room::default() },
+            room: room.with_descriptors(connections.clone()),
+            connections,
             calls,
             ballast_bytes: if has_ballast { Ballast::USUAL_BYTES } else { 0 },
             faults: None,
@@ -101,7 +106,7 @@ impl Machine {
             tls,
             registry: Arc::new(registry),
             readiness,
-            open_files: OpenFiles::raise(service),
+            open_files,
             policy: logins::policy(settings, service, &authenticator),
             authenticator,
             watchers,

@@ -1,6 +1,13 @@
 //! Divides the process's limit on open files, so that leaked connections leave enough for the logs and for the other nodes.
 
+use std::collections::HashMap;
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Instant;
+
+use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use thalweg_login::{Descriptors, LogLimit};
 use thalweg_settings::Service;
 
 /// macOS has no hard limit on open files, but may refuse a soft limit above its `OPEN_MAX`. Linux always has a hard limit.
@@ -13,6 +20,23 @@ const SEGMENT_FILES_MOST: usize = 8_192;
 pub(super) struct OpenFiles {
     limit: usize,
     has_logs: bool,
+}
+
+/// The descriptors that the clients of all protocols share. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(super) struct Connections {
+    pub(super) total_max: usize,
+    /// Each protocol may always have this many, so that a leak on one leaves room for probes and operators on the others.
+    assured: usize,
+    open: Arc<Mutex<HashMap<&'static str, usize>>>,
+    logged: Arc<LogLimit>,
+}
+
+/// Counts one of them for as long as it lives.
+#[derive(Debug)]
+struct Connection {
+    protocol: &'static str,
+    open: Arc<Mutex<HashMap<&'static str, usize>>>,
 }
 
 impl OpenFiles {
@@ -33,18 +57,41 @@ impl OpenFiles {
         if self.has_logs { (self.limit / 4).min(SEGMENT_FILES_MOST) } else { 0 }
     }
 
-    /// The connections that one protocol's clients may open. An eighth of the limit stays for other nodes and other files.
-    pub(super) fn connections_max(self, protocol: &str, wanted: usize) -> usize {
-        let room = self.limit - self.limit / 8 - 2 * self.segment_files_max();
-        if room < wanted {
-            tracing::info!(
-                protocol,
-                connections_max = room,
-                open_files_max = self.limit,
-                "fewer connections are allowed than configured; for more, raise the limit on open files"
-            );
+    /// An eighth of the limit stays for other nodes and other files.
+    pub(super) fn connections(self) -> Connections {
+        Connections {
+            total_max: self.limit - self.limit / 8 - 2 * self.segment_files_max(),
+            assured: self.limit / 64,
+            open: Arc::default(),
+            logged: Arc::default(),
         }
-        room.min(wanted)
+    }
+}
+
+impl Descriptors for Connections {
+    fn take(&self, protocol: &'static str) -> Option<Arc<dyn Debug + Send + Sync>> {
+        let mut open = self.open.lock();
+        let total: usize = open.values().sum();
+        let own = open.entry(protocol).or_default();
+        if total < self.total_max || *own < self.assured {
+            *own += 1;
+            return Some(Arc::new(Connection { protocol, open: Arc::clone(&self.open) }));
+        }
+        drop(open);
+        let suppressed = self.logged.admit(Instant::now())?;
+        tracing::warn!(
+            suppressed,
+            connections = total,
+            "closing a connection, because the limit on open files has no more room for \
+             {protocol}; raise it (ulimit -n, LimitNOFILE)"
+        );
+        None
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.open.lock().entry(self.protocol).and_modify(|count| *count -= 1);
     }
 }
 
@@ -53,14 +100,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_leave_room_for_the_logs_and_the_other_nodes() {
-        for (limit, has_logs, expected) in [
-            (1024, true, 384),
-            (1024, false, 896),
-            (65_536, true, 16_384),
-            (usize::MAX, true, 16_384),
-        ] {
-            assert_eq!(OpenFiles { limit, has_logs }.connections_max("Kafka", 16_384), expected);
+    fn all_protocols_together_leave_room_for_the_logs_and_the_other_nodes() {
+        for (has_logs, expected) in [(true, [384, 16, 16]), (false, [896, 16, 16])] {
+            let connections = OpenFiles { limit: 1024, has_logs }.connections();
+            let leak = |protocol| Vec::from_iter(std::iter::from_fn(|| connections.take(protocol)));
+            let leaks = ["Kafka", "gRPC", "HTTP"].map(leak);
+            assert_eq!(leaks.each_ref().map(Vec::len), expected);
+            drop(leaks);
+            assert_eq!(leak("HTTP").len(), expected[0]);
         }
     }
 }
