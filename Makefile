@@ -62,10 +62,10 @@ soak: ## Run the slow tests, and the simulators for SECONDS=600. PARTS=name runs
 	scripts/soak $(or $(SECONDS),600) $(PARTS)
 
 image: ## Build the container image thalweg:latest. IMAGE=name or ARCHIVE=file takes a ready one.
-	$(ready)THALWEG_RELEASE=1 scripts/cluster image
+	$(ready)scripts/cluster image
 
 up: ## Start a cluster in containers, with Kafka on port 9092. SECURE=1 adds TLS and authentication, BUCKET=1 a bucket. IMAGE=name or ARCHIVE=file runs a ready image.
-	$(ready)$(if $(RELEASE),THALWEG_RELEASE=$(RELEASE) )$(if $(SECURE),THALWEG_SECURE=$(SECURE) )$(if $(BUCKET),THALWEG_BUCKET=$(BUCKET) )scripts/cluster up
+	$(ready)$(if $(SECURE),THALWEG_SECURE=$(SECURE) )$(if $(BUCKET),THALWEG_BUCKET=$(BUCKET) )scripts/cluster up
 
 down: ## Stop that cluster and keep its data.
 	scripts/cluster down

@@ -10,7 +10,7 @@
 #
 # Brokers share one volume. Each takes a directory in it that is not in use, so a recreated container finds its data under any host name.
 #
-# A cluster keeps its image until its user upgrades it, and a node refuses a setting that it does not know. So use only settings of release 0.4.0 here.
+# A cluster keeps its image until its user upgrades it, and a node refuses a setting that it does not know. So use only settings of the previous release here.
 # A newer setting goes into the image, as an ENV of deploy/Dockerfile.
 # This file has no `name`, because clusters that were started with `-f deploy/compose.yaml` have their data in the project `deploy`.
 

@@ -49,8 +49,6 @@ own_project="$(stored COMPOSE_PROJECT_NAME "$choices")"
 project="${THALWEG_PROJECT:-${COMPOSE_PROJECT_NAME:-${own_project:-thalweg}}}"
 # One clone can run several clusters, and the choices of one must not reach another.
 [ -n "${COMPOSE_ENV_FILES:-}" ] || [ "$project" = "${own_project:-thalweg}" ] || choices=".env.$project"
-# Without this file, Compose used to read the one beside deploy/compose.yaml.
-if [ ! -e "$choices" ] && [ -f deploy/.env ] && [ ! -L deploy/.env ]; then cp deploy/.env "$choices"; fi
 if [ -f "$choices" ] && ! LC_ALL=C tr -d '\000' <"$choices" | cmp -s - "$choices"; then
     fail "$choices is not UTF-8, which Compose needs; save it again with that encoding"
 fi

@@ -55,17 +55,6 @@ compose_files() {
 # count_variable SERVICE: the choice that holds its number of containers.
 count_variable() { echo "THALWEG_${1}S" | tr '[:lower:]' '[:upper:]'; }
 
-# Release 0.4.0 kept the numbers of containers in the labels of an empty volume.
-adopt_counts() {
-    local service count
-    has_volume "${project}_scale" || return 0
-    for service in broker coordinator gateway; do
-        count="$(docker volume inspect --format "{{index .Labels \"$service\"}}" "${project}_scale")"
-        remember "$(count_variable "$service")" "$(chosen "$(count_variable "$service")" "$count")"
-    done
-    [ ! -w "$choices" ] || docker volume rm "${project}_scale" >/dev/null
-}
-
 # Writes down all that Compose needs to mean the same cluster without these scripts.
 remember_choices() {
     local name secrets="$THALWEG_SECRETS"
@@ -75,9 +64,7 @@ remember_choices() {
         THALWEG_OBSERVABILITY{,_BIND} {PROMETHEUS,GRAFANA}_{IMAGE,PORT}; do
         [ -z "${!name+given}" ] || remember "$name" "${!name}"
     done
-    adopt_counts
-    # Beside thalweg:quick, even the default is worth a line: it settles which of the two this cluster runs.
-    if [ "$THALWEG_IMAGE" != thalweg:latest ] || has_image thalweg:quick || [ -n "$(stored THALWEG_IMAGE "$choices")" ]; then
+    if [ "$THALWEG_IMAGE" != thalweg:latest ] || [ -n "$(stored THALWEG_IMAGE "$choices")" ]; then
         remember THALWEG_IMAGE "$THALWEG_IMAGE"
     fi
     remember THALWEG_SECURITY_OPEN "$(! is_secured || echo refuse)"
@@ -88,47 +75,8 @@ remember_choices() {
     if [ "$choices" = .env ] && [ -e .env ] && [ ! -e deploy/.env ] && ! has_volume deploy_controller-1; then ln -sf ../.env deploy/.env; fi
 }
 
-# runs_quick_image: yes, no or perhaps. Release 0.4.0 ran its clusters on thalweg:quick, unless thalweg:latest existed.
-runs_quick_image() {
-    local images
-    has_image thalweg:quick || { echo no; return; }
-    images="$(for container in $(docker ps --all --quiet --filter "label=com.docker.compose.project=$project"); do
-        docker inspect --format '{{.Config.Image}}' "$container" || true
-    done)"
-    # With containers of both images, an upgrade has begun, and it must go on.
-    if grep -qx thalweg:latest <<<"$images"; then
-        echo no
-    elif grep -qx thalweg:quick <<<"$images"; then
-        echo yes
-    elif ! has_volume "${project}_controller-1"; then
-        echo no
-    elif ! has_image thalweg:latest; then
-        echo yes
-    elif [[ "$(docker image inspect --format '{{index .Config.Labels "org.opencontainers.image.version"}}' thalweg:latest)" == 0.4.* ]]; then
-        echo no
-    else
-        echo perhaps
-    fi
-}
-
-# A cluster keeps its image until its user asks for another, so that no script upgrades it or mixes versions.
-on_quick_image=no
-if [ -z "${THALWEG_IMAGE:-}" ]; then
-    THALWEG_IMAGE="$(chosen THALWEG_IMAGE)"
-    if [ "${THALWEG_RELEASE:-}" = 1 ] || has_ready_image; then
-        [ "$THALWEG_IMAGE" != thalweg:quick ] || THALWEG_IMAGE=""
-    elif [ -z "$THALWEG_IMAGE" ]; then
-        on_quick_image="$(runs_quick_image)"
-        [ "$on_quick_image" != yes ] || THALWEG_IMAGE=thalweg:quick
-    fi
-fi
-export THALWEG_IMAGE="${THALWEG_IMAGE:-thalweg:latest}"
-
-# Call this before creating containers. A wrong guess would upgrade or downgrade the stored data.
-require_known_image() {
-    [ "$on_quick_image" != perhaps ] ||
-        fail "project $project may have run on thalweg:quick; set THALWEG_IMAGE=thalweg:quick to keep that, or THALWEG_RELEASE=1 to run thalweg:latest"
-}
+THALWEG_IMAGE="${THALWEG_IMAGE:-$(chosen THALWEG_IMAGE thalweg:latest)}"
+export THALWEG_IMAGE
 
 # thalweg ARGUMENT...: the command line in a container of a gateway, which has the cluster's own version of it.
 thalweg() {
@@ -164,9 +112,8 @@ wait_until_healthy() {
     done
 }
 
-# A healthy container says nothing about a broker that was not started. Releases before 0.5.0 cannot be asked about that.
+# A healthy container says nothing about a broker that was not started.
 require_whole_cluster() {
-    thalweg cluster wait --help >/dev/null 2>&1 || return 0
     if is_secured && ! thalweg whoami >/dev/null; then
         say "the admin cannot log in, so only the containers' own health was checked" >&2
         return

@@ -9,7 +9,7 @@ kubernetes_name="thalweg-$version-kubernetes"
 licences_file=THIRD-PARTY-LICENCES.txt
 checksums_file=SHA256SUMS
 # An image that has this label was not built on the official base.
-stand_in_label=thalweg.stand-in-base
+substitute_label=thalweg.substitute-base
 
 fail() {
     printf '%s: %s\n' "$(basename "$0")" "$*" >&2

@@ -30,7 +30,7 @@ use crate::{Error, ErrorKind, Gap, Operation, Position, Progress, Record, Topic,
 pub use builder::ConsumerBuilder;
 pub(crate) use builder::await_topics;
 pub use control::Control;
-use shared::{Event, Session};
+use shared::{Event, RunningConsumer};
 
 /// Reads records from the partitions that it chose, or that its group gave it.
 ///
@@ -53,7 +53,7 @@ use shared::{Event, Session};
 /// compressed until its turn, and then counts at its full size. A batch that is larger than the budget is still read. Records that a
 /// poll has returned do not count.
 pub struct Consumer {
-    session: Session,
+    session: RunningConsumer,
     control: Control,
     listener: Option<RebalanceListener>,
     gap_listener: Option<GapListener>,

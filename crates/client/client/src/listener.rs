@@ -29,7 +29,7 @@ use thalweg_types::TopicName;
 use crate::consumer::await_topics;
 use crate::consumer::coordinator::group_id;
 use crate::consumer::settings::ConsumerSettings;
-use crate::consumer::shared::{Session, Source};
+use crate::consumer::shared::{RunningConsumer, Source};
 use crate::settings::{Table as _, invalid, trim};
 use crate::{Client, Error, Record, Topic};
 use forward::Forwarder;
@@ -351,7 +351,7 @@ impl Options {
                 from_start: from_start.clone(),
             };
             let session =
-                Session::start(cluster.clone(), settings, Some(plan.group.clone()), source);
+                RunningConsumer::start(cluster.clone(), settings, Some(plan.group.clone()), source);
             tokio::spawn(member::run(plan, session))
         };
         let members = (0..self.members).map(start_member).collect();

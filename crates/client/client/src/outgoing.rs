@@ -39,7 +39,7 @@ pub(crate) struct Fields<'a> {
 }
 
 /// Where the bytes of a field are.
-enum Place<'a> {
+enum FieldBytes<'a> {
     Borrowed(Option<&'a [u8]>),
     Scratch(Range<usize>),
 }
@@ -129,13 +129,17 @@ impl<K, V> fmt::Debug for Outgoing<'_, K, V> {
 // ---- Fields ----
 
 impl<'a, T: 'static> Field<'a, T> {
-    fn place(&self, codec: &dyn Codec<T>, scratch: &mut BytesMut) -> Result<Place<'a>, CodecError> {
+    fn place(
+        &self,
+        codec: &dyn Codec<T>,
+        scratch: &mut BytesMut,
+    ) -> Result<FieldBytes<'a>, CodecError> {
         let typed = match *self {
-            Self::Encoded(bytes) => return Ok(Place::Borrowed(bytes)),
+            Self::Encoded(bytes) => return Ok(FieldBytes::Borrowed(bytes)),
             Self::Typed(typed) => typed,
         };
         if let Some(bytes) = codec.as_encoded(typed) {
-            return Ok(Place::Borrowed(Some(bytes)));
+            return Ok(FieldBytes::Borrowed(Some(bytes)));
         }
         let start = scratch.len();
         codec.encode(typed, scratch)?;
@@ -144,11 +148,11 @@ impl<'a, T: 'static> Field<'a, T> {
                 "the codec removed bytes from the buffer it should append to",
             ));
         }
-        Ok(Place::Scratch(start..scratch.len()))
+        Ok(FieldBytes::Scratch(start..scratch.len()))
     }
 }
 
-impl<'a> Place<'a> {
+impl<'a> FieldBytes<'a> {
     fn bytes(self, scratch: &'a [u8]) -> Option<&'a [u8]> {
         match self {
             Self::Borrowed(bytes) => bytes,

@@ -59,11 +59,11 @@ pub struct Account {
 #[derive(Default)]
 struct Found {
     quotas: Option<Arc<Quotas>>,
-    turns: Vec<Turn>,
+    turns: Vec<QuotaTurn>,
 }
 
 /// An account's place in the line at one bucket.
-struct Turn {
+struct QuotaTurn {
     kind: QuotaKind,
     bucket: Arc<Bucket>,
     /// When the rate will have paid for the account's last charge, and for everything before it.
@@ -222,7 +222,7 @@ impl Account {
         });
     }
 
-    fn with_turn<T>(&self, kind: QuotaKind, use_it: impl FnOnce(&mut Turn) -> T) -> Option<T> {
+    fn with_turn<T>(&self, kind: QuotaKind, use_it: impl FnOnce(&mut QuotaTurn) -> T) -> Option<T> {
         self.meters.0.feed.with_image(|image| {
             let quotas = Some(image.quotas()).filter(|quotas| !quotas.is_empty())?;
             let mut found = self.found.lock();
@@ -233,13 +233,13 @@ impl Account {
         })
     }
 
-    fn find(&self, quotas: &Quotas) -> Vec<Turn> {
+    fn find(&self, quotas: &Quotas) -> Vec<QuotaTurn> {
         let user = self.principal.strip_prefix("User:").unwrap_or(&self.principal);
         let kinds = QuotaKind::ALL.into_iter().filter(|kind| quotas.has(*kind));
         let turns = kinds.filter_map(|kind| {
             let quota = quotas.of_client(user, &self.client_id, kind)?;
             let bucket = self.meters.0.buckets.lock().get(kind, quota, self.meters.now_ns());
-            Some(Turn { kind, paid_at_ns: bucket.paid_at_ns(), bucket })
+            Some(QuotaTurn { kind, paid_at_ns: bucket.paid_at_ns(), bucket })
         });
         turns.collect()
     }

@@ -111,7 +111,7 @@ impl History {
     }
 }
 
-/// Nodes of earlier releases keep no history, so it waits until none of them can be chosen to write it.
+/// Nodes of release 0.6.0 keep no history, so it waits until none of them can be chosen to write it.
 fn has_history(image: &Image) -> bool {
     image.feature_level(THALWEG_VERSION) >= HISTORY_LEVEL
 }

@@ -59,17 +59,13 @@ impl Writer {
     /// Must be called within a tokio runtime.
     pub fn start(recorder: Recorder, parts: WriterParts) -> Self {
         let chain = Chain::new(parts.node.clone(), parts.chain_id);
-        // Before the feature is raised, the name may belong to a client's topic.
-        let feed = parts.feed.clone();
-        let is_enabled = move || feed.image().is_audit_topic(AUDIT_TOPIC);
         let parts = Arc::new(parts);
-        Self::with(recorder, chain, is_enabled, move |batch| write(Arc::clone(&parts), batch))
+        Self::with(recorder, chain, move |batch| write(Arc::clone(&parts), batch))
     }
 
     fn with<F: Future<Output = Result<(), Error>> + Send>(
         recorder: Recorder,
         mut chain: Chain,
-        is_enabled: impl Fn() -> bool + Send + 'static,
         mut write: impl FnMut(BytesMut) -> F + Send + 'static,
     ) -> Self {
         let (close, mut closed) = oneshot::channel();
@@ -83,10 +79,6 @@ impl Writer {
                         is_open = false;
                         recorder.end_window();
                     }
-                }
-                if !is_enabled() {
-                    while recorder.pop().is_some() {}
-                    continue;
                 }
                 while let Some(batch) = next_batch(&recorder, &mut chain) {
                     deliver(&batch, &mut write).await;
@@ -195,20 +187,13 @@ mod tests {
         let recorder = Recorder::new(Arc::new(SimClock::default()));
         let log = Arc::new(Mutex::new(Vec::new()));
         let stored = Arc::clone(&log);
-        let writer = Writer::with(
-            recorder.clone(),
-            Chain::new("a".into(), 1),
-            || true,
-            move |batch| {
-                let records = records(&batch, &DecompressLimits::default()).unwrap();
-                stored
-                    .lock()
-                    .extend(records.iter().map(|one| one.unwrap().value.unwrap().to_vec()));
-                let is_lost = failures > 0;
-                failures = failures.saturating_sub(1);
-                ready(if is_lost { Err(Error::timed_out(WRITE_TIME_MAX)) } else { Ok(()) })
-            },
-        );
+        let writer = Writer::with(recorder.clone(), Chain::new("a".into(), 1), move |batch| {
+            let records = records(&batch, &DecompressLimits::default()).unwrap();
+            stored.lock().extend(records.iter().map(|one| one.unwrap().value.unwrap().to_vec()));
+            let is_lost = failures > 0;
+            failures = failures.saturating_sub(1);
+            ready(if is_lost { Err(Error::timed_out(WRITE_TIME_MAX)) } else { Ok(()) })
+        });
         (recorder, writer, log)
     }
 

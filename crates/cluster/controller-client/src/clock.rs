@@ -30,10 +30,10 @@ impl ControllerClient {
     /// Call this before a request is sent, and its result with the time in the answer.
     pub(crate) fn time_call(&self) -> impl FnOnce(Option<ClusterTime>) {
         let asked = self.clock.as_ref().map(|clock| (clock, clock.moment()));
-        move |told| match (asked, told.map(time_from_proto)) {
-            // A controller that does not know the time yet differs from one that is too old to tell it.
-            (None, _) | (_, Some(None)) => {}
-            (Some((clock, asked_at)), time) => clock.follow(time.flatten(), asked_at),
+        move |told| {
+            if let Some(((clock, asked_at), time)) = asked.zip(told.and_then(time_from_proto)) {
+                clock.follow(time, asked_at);
+            }
         }
     }
 }

@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_metadata_core::{
-    Endpoint, HEALTH_LEVEL, Image, NodeRole, THALWEG_VERSION, Testimony, health_patience_ms,
-    no_quorum_at,
+    Endpoint, Image, NodeRole, Testimony, health_patience_ms, no_quorum_at,
 };
 use thalweg_metadata_feed::Feed;
 use thalweg_panics::critical;
@@ -29,7 +28,7 @@ use tonic::{Code, Response, Status};
 const RENEWALS: u32 = 5;
 
 /// Includes the broker epoch, so that a restarted broker starts with no ping history.
-type Session = (NodeId, BrokerEpoch);
+type BrokerRun = (NodeId, BrokerEpoch);
 
 /// The node that pings.
 pub trait Pinger: Debug + Send + Sync + 'static {
@@ -50,7 +49,7 @@ pub struct Pings {
     role: NodeRole,
     patience: Duration,
     hurried_interval: Duration,
-    peers: Mutex<BTreeMap<Session, Peer>>,
+    peers: Mutex<BTreeMap<BrokerRun, Peer>>,
     /// The number of peers whose last ping has failed. Every write without a key reads it.
     failing_count: AtomicUsize,
     hurry: Notify,
@@ -143,7 +142,7 @@ impl Pings {
     /// Takes a new connection after each failure. The old one may not notice for long that a cut has healed.
     async fn ping(
         self: Arc<Self>,
-        session: Session,
+        session: BrokerRun,
         address: String,
         node: Arc<dyn Pinger>,
         dialer: Dialer,
@@ -184,7 +183,7 @@ impl Pings {
         self.patience / if self.role == NodeRole::Broker { 6 } else { 2 }
     }
 
-    fn note(&self, session: Session, node: &dyn Pinger, change: impl FnOnce(&mut Peer)) {
+    fn note(&self, session: BrokerRun, node: &dyn Pinger, change: impl FnOnce(&mut Peer)) {
         let mut peers = self.peers.lock();
         peers.get_mut(&session).map(change);
         self.count_failing(&peers);
@@ -192,7 +191,7 @@ impl Pings {
         no_quorum_at(testimonies, self.role == NodeRole::Broker).inspect(|at| node.witness(*at));
     }
 
-    fn count_failing(&self, peers: &BTreeMap<Session, Peer>) {
+    fn count_failing(&self, peers: &BTreeMap<BrokerRun, Peer>) {
         let count = peers.values().filter(|peer| peer.is_failing).count();
         self.failing_count.store(count, Ordering::Relaxed);
     }
@@ -223,11 +222,9 @@ fn answer_in(result: Result<Response<PingResponse>, Status>) -> Option<PingRespo
     }
 }
 
-/// Brokers of release 0.3.0 answer no pings.
-fn addresses(image: &Image, me: NodeId) -> BTreeMap<Session, String> {
+fn addresses(image: &Image, me: NodeId) -> BTreeMap<BrokerRun, String> {
     let others = image.live_brokers().filter(|node| node.id != me);
     others
-        .filter(|node| node.features.levels(THALWEG_VERSION).contains(&HEALTH_LEVEL))
         .filter_map(|it| {
             Some(((it.id, it.broker_epoch), it.endpoint(Endpoint::INTERNAL)?.address()))
         })

@@ -17,7 +17,7 @@ use crate::ControllerClient;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-type Session = (NodeId, BrokerEpoch);
+type NodeRun = (NodeId, BrokerEpoch);
 
 #[derive(Debug, Default)]
 pub(crate) struct Reserve {
@@ -30,7 +30,7 @@ impl ControllerClient {
     /// At least one id that nobody else gets, and at most `count_max`.
     pub async fn take_producer_ids(
         &self,
-        session: Session,
+        session: NodeRun,
         count_max: i64,
     ) -> Result<Range<i64>, Error> {
         let mut blocks = self.producer_ids.blocks.lock().await;
@@ -47,7 +47,7 @@ impl ControllerClient {
     }
 
     /// Keeps half a block in reserve. A standalone node needs none.
-    pub async fn keep_producer_ids(&self, session: Session) -> ! {
+    pub async fn keep_producer_ids(&self, session: NodeRun) -> ! {
         let Reserve { blocks, taken } = &*self.producer_ids;
         loop {
             let count: i64 = blocks.lock().await.iter().map(|it| it.end - it.start).sum();
@@ -62,7 +62,7 @@ impl ControllerClient {
         }
     }
 
-    async fn allocate_producer_ids(&self, session: Session) -> Result<Range<i64>, Error> {
+    async fn allocate_producer_ids(&self, session: NodeRun) -> Result<Range<i64>, Error> {
         let request =
             proto::AllocateProducerIdsRequest { node_id: session.0.0, broker_epoch: session.1.0 };
         let block =

@@ -9,7 +9,7 @@ use thalweg_kafka::messages::find_coordinator::Coordinator;
 use thalweg_kafka::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use thalweg_types::{CoordinatorKey, ErrorCode, NodeId, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
-use crate::{Call, TRANSACTIONS_OFF, View};
+use crate::{Call, View};
 
 /// First version that asks for several coordinators at once (KIP-699).
 pub(crate) const MANY_KEYS_SINCE: i16 = 4;
@@ -38,9 +38,7 @@ pub(crate) async fn find_coordinator(
     match request.key_type {
         _ if keys.is_empty() => {}
         GROUP => make_topic(call, OFFSETS_TOPIC).await,
-        TRANSACTION if call.member.image().has_transactions() => {
-            make_topic(call, TRANSACTIONS_TOPIC).await;
-        }
+        TRANSACTION => make_topic(call, TRANSACTIONS_TOPIC).await,
         _ => {}
     }
     let image = call.member.image();
@@ -96,8 +94,7 @@ fn find(view: &View<'_>, key_type: i8, key: KafkaString) -> Coordinator {
     };
     let wanted = match key_type {
         GROUP => CoordinatorKey::Group(&key),
-        TRANSACTION if view.image().has_transactions() => CoordinatorKey::Transaction(&key),
-        TRANSACTION => return refused(key, FINAL, TRANSACTIONS_OFF),
+        TRANSACTION => CoordinatorKey::Transaction(&key),
         SHARE => return refused(key, FINAL, NO_SHARE_GROUPS),
         _ => return refused(key, ErrorCode::InvalidRequest, "unknown coordinator key type"),
     };
@@ -116,9 +113,6 @@ fn find(view: &View<'_>, key_type: i8, key: KafkaString) -> Coordinator {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
-    use thalweg_metadata_core::{Position, Record, TRANSACTION_VERSION};
 
     use super::*;
     use crate::Listed;
@@ -131,20 +125,10 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_sent_to_the_coordinator_of_its_partition() {
-        let nodes = [coordinator(7, false), coordinator(8, false)];
-        let image = sample::coordinated(50, &nodes);
-        let view = View::direct(&image, "kafka", NodeId(1));
-        let mut nodes = BTreeSet::new();
-        for group in (0..100).map(|number| format!("group-{number}")) {
-            let partition = image.partition_for(CoordinatorKey::Group(&group)).unwrap();
-            let node = image.coordinator_of(partition).unwrap().node.unwrap();
-            assert_eq!(found(&view, &group), (node.0, 0));
-            nodes.insert(node);
-        }
-        assert_eq!(nodes.len(), 2, "both are used");
-        let answer = find(&view, GROUP, "g".into());
-        assert_eq!((&*answer.host, answer.port), (&*format!("host-{}", answer.node_id), 9092));
+    fn a_group_is_sent_to_the_broker_that_leads_its_partition() {
+        let image = sample::coordinated(50, &[coordinator(7, false), coordinator(8, false)]);
+        let answer = find(&View::direct(&image, "kafka", NodeId(1)), GROUP, "g".into());
+        assert_eq!((answer.node_id, &*answer.host, answer.port), (1, "host-1", 9092));
     }
 
     #[test]
@@ -154,6 +138,7 @@ mod tests {
         let me = Listed { id: NodeId(8), host: "me".into(), port: 1, rack: None, fenced: false };
         let view = View::through_gateways(&image, "kafka", me);
         let (node, code) = found(&view, "g");
+        let node = view.registered_id(NodeId(node)).0;
         assert!([8, 9].contains(&node) && code == 0, "{node} {code}");
     }
 
@@ -168,20 +153,5 @@ mod tests {
         assert_eq!(found(&View::direct(&stopping, "kafka", NodeId(1)), "g"), (-1, unavailable));
         let view = View::direct(&nobody, "kafka", NodeId(1));
         assert_eq!(find(&view, 9, "t".into()).error_code, ErrorCode::InvalidRequest.code());
-    }
-
-    #[test]
-    fn a_transactional_id_is_refused_for_good_until_the_level_is_raised() {
-        let mut image = sample::coordinated(50, &[coordinator(7, false)]);
-        let mut at_level = |level| {
-            let set = Record::FeatureSet { name: TRANSACTION_VERSION.to_owned(), level };
-            image.apply(Position::START, &set);
-            find(&View::direct(&image, "kafka", NodeId(1)), TRANSACTION, "t".into())
-        };
-        let refused = at_level(0);
-        assert_eq!(refused.error_code, FINAL.code());
-        assert!(refused.error_message.unwrap().contains("thalweg cluster features"));
-        // The groups' topic is not the one for transactions.
-        assert_eq!(at_level(1).error_code, ErrorCode::CoordinatorNotAvailable.code());
     }
 }

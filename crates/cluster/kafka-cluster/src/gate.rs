@@ -36,13 +36,6 @@ use thalweg_types::{Caller, ErrorCode};
 use check::{Check, Ruling};
 pub use response::HIDDEN_TOPICS;
 
-/// The message for every call of share groups while their feature is off.
-pub const SHARE_GROUPS_OFF: &str = "share groups are off in this cluster (share.version=0): \
-     once every node is upgraded, run `thalweg cluster features --latest`";
-
-const STREAMS_GROUPS_OFF: &str = "streams groups are off in this cluster (streams.version=0): \
-     once every node is upgraded, run `thalweg cluster features --latest`";
-
 /// A backend whose requests are checked against the ACLs. Brokers, coordinators and gateways all have one.
 pub struct Gate<B> {
     backend: Arc<B>,
@@ -81,20 +74,6 @@ impl<B: Backend> Gate<B> {
                 // Clients explain this code themselves, or fall back to the classic protocol.
                 let refused = request.refuse(ErrorCode::UnsupportedVersion, context.api_version);
                 Ok(Ruling::Answer(Box::new(refused.map_or(Reply::Close, Reply::Response))))
-            }
-            _ if request.is_of_share_groups()
-                && !self.authorizer.feed().image().has_share_groups() =>
-            {
-                Err(Refusal {
-                    code: ErrorCode::UnsupportedVersion,
-                    message: SHARE_GROUPS_OFF.to_owned(),
-                })
-            }
-            _ if request.is_of_streams_groups()
-                && !self.authorizer.feed().image().has_streams_groups() =>
-            {
-                let message = STREAMS_GROUPS_OFF.to_owned();
-                Err(Refusal { code: ErrorCode::UnsupportedVersion, message })
             }
             _ if is_from_follower(request) => {
                 rights.check(ClusterAction.on_cluster()).and_then(|()| Err(no_followers()))

@@ -36,7 +36,6 @@ mod security_changes;
 mod throttle;
 mod topic_partitions;
 mod topics;
-mod transactions;
 mod users;
 mod view;
 
@@ -56,10 +55,9 @@ use thalweg_types::{ErrorCode, LogIndex, NodeId, ProducerId};
 
 pub use broker_configs::entries_told;
 pub use features::features;
-pub use gate::{Gate, HIDDEN_TOPICS, SHARE_GROUPS_OFF};
+pub use gate::{Gate, HIDDEN_TOPICS};
 pub use security::Resource;
 pub use throttle::KafkaQuotas;
-pub use transactions::{TRANSACTIONS_OFF, TRANSACTIONS_OFF_CODE};
 pub use view::{Listed, View};
 
 /// The error code and message for a request that cannot be served.
@@ -189,15 +187,7 @@ async fn dispatch(member: &dyn Member, context: &RequestContext, request: Reques
         Request::DescribeLogDirs(_) => DescribeLogDirsResponse::default().into(),
         Request::ListGroups(_) => ListGroupsResponse::default().into(),
         Request::ListTransactions(_) => ListTransactionsResponse::default().into(),
-        served_by!(TransactionCoordinator) => {
-            let code = if member.image().has_transactions() {
-                ErrorCode::NotCoordinator
-            } else {
-                TRANSACTIONS_OFF_CODE
-            };
-            refused::refuse(&request, code, version)
-        }
-        served_by!(GroupCoordinator) => {
+        served_by!(GroupCoordinator) | served_by!(TransactionCoordinator) => {
             refused::refuse(&request, ErrorCode::NotCoordinator, version)
         }
         served_by!(Leader) => refused::refuse(&request, ErrorCode::NotLeaderOrFollower, version),

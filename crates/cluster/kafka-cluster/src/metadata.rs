@@ -15,7 +15,7 @@ use thalweg_kafka::messages::{
     DescribeClusterRequest, DescribeClusterResponse, MetadataRequest, MetadataResponse,
 };
 use thalweg_kafka::{KafkaString, Permit};
-use thalweg_metadata_core::{Image, Partition, Topic};
+use thalweg_metadata_core::{Image, Partition, Topic, is_internal_topic};
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicName};
 
 use crate::{Call, Listed, Resource, View};
@@ -79,7 +79,7 @@ pub(crate) fn describe_cluster(
         };
     }
     let image = call.member.image();
-    let view = call.view(&image).without_coordinators();
+    let view = call.view(&image);
     let brokers = view
         .nodes()
         .filter(|node| request.include_fenced_brokers || !node.fenced)
@@ -133,7 +133,7 @@ async fn create_missing(call: &Call<'_>, wanted: &[MetadataRequestTopic]) -> Has
         .iter()
         .filter(|topic| topic.topic_id.is_zero())
         .filter_map(|topic| TopicName::new(topic.name.as_deref()?).ok())
-        .filter(|name| !image.is_internal_topic(name) && image.topic(name.as_str()).is_none())
+        .filter(|name| !is_internal_topic(name) && image.topic(name.as_str()).is_none())
         .filter(|name| permit.may_list(name.as_str()))
         .partition(|name| permit.may_create(name.as_str()));
     let forbidden = forbidden.iter().map(TopicName::to_string).collect();
@@ -204,7 +204,7 @@ fn describe(view: &View<'_>, topic: &Arc<Topic>) -> MetadataResponseTopic {
         error_code: ErrorCode::None.code(),
         name: Some(KafkaString::from(&topic.name)),
         topic_id: topic.id.0,
-        is_internal: view.image().is_internal_topic(&topic.name),
+        is_internal: is_internal_topic(&topic.name),
         partitions: topic.partitions.iter().map(partition).collect(),
         ..Default::default()
     }

@@ -2,7 +2,7 @@
 
 use thalweg_metadata_core::{
     Endpoint, Image, LeaderRecovery, NodeRole, Partition as State, Position, Record,
-    Registration as Node, STAND_IN_LEVEL, SupportedFeatures, THALWEG_VERSION,
+    Registration as Node, SupportedFeatures,
 };
 use thalweg_types::{
     BrokerEpoch, CoordinatorEpoch, DirId, Durability, IncarnationId, LeaderEpoch, NodeId,
@@ -31,12 +31,6 @@ pub(crate) fn with_nodes(topics: &[(&str, i32)], nodes: &[Node]) -> Image {
     }
     let mut image = Image::default();
     records.iter().for_each(|record| image.apply(Position::START, record));
-    image
-}
-
-pub(crate) fn with_stand_ins(mut image: Image) -> Image {
-    let raised = Record::FeatureSet { name: THALWEG_VERSION.to_owned(), level: STAND_IN_LEVEL };
-    image.apply(Position::START, &raised);
     image
 }
 

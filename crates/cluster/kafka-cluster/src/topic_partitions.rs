@@ -8,7 +8,7 @@ use thalweg_kafka::messages::describe_topic_partitions::{
 };
 use thalweg_kafka::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 use thalweg_kafka::{KafkaString, Permit};
-use thalweg_metadata_core::{Partition, Topic};
+use thalweg_metadata_core::{Partition, Topic, is_internal_topic};
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicName};
 
 use crate::metadata::{node_numbers, offline_replicas};
@@ -93,7 +93,7 @@ impl<'a> Page<'a> {
             error_code: ErrorCode::None.code(),
             name: Some(KafkaString::from(&topic.name)),
             topic_id: topic.id.0,
-            is_internal: self.view.image().is_internal_topic(&topic.name),
+            is_internal: is_internal_topic(&topic.name),
             partitions,
             topic_authorized_operations: Resource::Topic.authorized_operations(true),
         });

@@ -1,13 +1,11 @@
 //! Decides which nodes a client sees in the metadata, and which of them it sees as leaders and coordinators.
 //!
-//! A client connects only to the nodes that it sees. A client inside the cluster's network sees brokers, which stand in for the
+//! A client connects only to the nodes that it sees. A client inside the cluster's network sees brokers, which answer for the
 //! coordinators. A client of a gateway sees only gateways, each as the leader of a share of the partitions. Replica and ISR lists name
 //! brokers in both views, because they show where the records are, and some clients wait until these lists are complete.
 //!
 //! A gateway with a rack names only gateways of that rack as leaders, so that a client's records stay in the zone that it has reached. It
 //! still lists all gateways, so that the client survives the loss of that zone. All gateways agree on the coordinators, whatever their racks.
-//!
-//! Until the cluster [has stand-ins](Image::has_stand_ins), coordinators are shown beside the brokers, and gateways under their node ids.
 
 use std::borrow::Cow;
 
@@ -47,19 +45,7 @@ pub struct View<'a> {
 impl<'a> View<'a> {
     /// For clients of the broker or coordinator `me`.
     pub fn direct(image: &'a Image, listener: &'a str, me: NodeId) -> Self {
-        let listed = |role| {
-            let nodes = image.nodes().filter(move |node| node.role == role);
-            nodes.filter_map(move |node| Listed::of(node, listener))
-        };
-        let mut nodes: Vec<_> = listed(NodeRole::Broker).collect();
-        // Where a broker and a coordinator are one process behind one listener, clients are shown one node: some of them tell nodes apart by
-        // their addresses. A broker that is gone may have left its address to somebody else.
-        let is_beside = |coordinator: &Listed<'_>| {
-            nodes.iter().any(|broker| !broker.fenced && broker.is_at_address_of(coordinator))
-        };
-        let apart = listed(NodeRole::Coordinator).filter(|coordinator| !is_beside(coordinator));
-        let apart = apart.filter(|_| !image.has_stand_ins()).collect::<Vec<_>>();
-        nodes.extend(apart);
+        let mut nodes = Vec::from_iter(image.brokers().filter_map(|it| Listed::of(it, listener)));
         nodes.sort_by_key(|node| node.id);
         Self { image, listener, me, own_id: me, nodes, is_gateways: false, near: Vec::new() }
     }
@@ -73,22 +59,10 @@ impl<'a> View<'a> {
             .filter(|node| node.role == NodeRole::Gateway && node.id != own_id)
             .filter_map(move |node| Listed::of(node, listener));
         let mut all: Vec<_> = others.chain([me.clone()]).collect();
-        if image.has_stand_ins() {
-            all.iter_mut().for_each(|node| node.id = node.id_of_address());
-            all.sort_by_key(|node| (node.id, node.fenced));
-            all.dedup_by_key(|node| node.id);
-            return Self::of_gateways(image, listener, &me, me.id_of_address(), all);
-        }
-        all.sort_by_key(|node| node.id);
-        let mut nodes: Vec<Listed<'a>> = Vec::with_capacity(all.len());
-        for node in all {
-            if !nodes.iter().any(|first| !first.fenced && first.is_at_address_of(&node)) {
-                nodes.push(node);
-            }
-        }
-        let shown = nodes.iter().find(|node| !node.fenced && node.is_at_address_of(&me));
-        let shown = shown.map_or(me.id, |node| node.id);
-        Self::of_gateways(image, listener, &me, shown, nodes)
+        all.iter_mut().for_each(|node| node.id = node.id_of_address());
+        all.sort_by_key(|node| (node.id, node.fenced));
+        all.dedup_by_key(|node| node.id);
+        Self::of_gateways(image, listener, &me, me.id_of_address(), all)
     }
 
     /// Clients know the gateway `own` as `me`. That node may have another's rack, if gateways of several racks share its address.
@@ -135,19 +109,6 @@ impl<'a> View<'a> {
         gateways.find(|node| node.id_of_address() == shown).map_or(shown, |node| node.id)
     }
 
-    /// Without the coordinators: tools place replicas on the nodes that DescribeCluster names.
-    #[must_use]
-    pub fn without_coordinators(mut self) -> Self {
-        let image = self.image;
-        let coordinates =
-            |id| image.node(id).is_some_and(|node| node.role == NodeRole::Coordinator);
-        self.nodes.retain(|node| !coordinates(node.id));
-        if coordinates(self.me) {
-            self.me = image.live_brokers().next().map_or(NodeId::NONE, |broker| broker.id);
-        }
-        self
-    }
-
     /// Every node that may be shown, whether or not it lives.
     pub fn nodes(&self) -> impl Iterator<Item = &Listed<'a>> {
         self.nodes.iter()
@@ -167,7 +128,7 @@ impl<'a> View<'a> {
             self.image.node(self.me).is_some_and(|it| it.role == NodeRole::Coordinator);
         match (is_listed, is_staying) {
             (true, true) => self.me,
-            (false, _) if coordinates => self.stand_in_for_node(self.me).unwrap_or(NodeId::NONE),
+            (false, _) if coordinates => self.front_for_node(self.me).unwrap_or(NodeId::NONE),
             _ => NodeId::NONE,
         }
     }
@@ -195,61 +156,45 @@ impl<'a> View<'a> {
     /// The node that a client sees as the coordinator for this partition of an internal topic. Among brokers that is the partition's
     /// leader, as in Kafka, because the group depends on that broker anyway.
     pub fn coordinator(&self, id: TopicIdPartition) -> Option<&Listed<'a>> {
-        let node = self.image.coordinator_node(id)?;
-        if !self.has_stand_ins() {
-            let own = Listed::of(node, self.listener)?;
-            return self.live_nodes().find(|shown| shown.is_at_address_of(&own));
-        }
-        let stand_in = self.stand_in_for_keys_of(id)?;
-        self.live_nodes().find(|node| node.id == stand_in)
+        self.image.coordinator_node(id)?;
+        let front = self.front_for_keys_of(id)?;
+        self.live_nodes().find(|node| node.id == front)
     }
 
     /// Whether the node that answers lists a key which `coordinator` has. Clients ask every node, and expect each key once: from the
     /// node that FindCoordinator names.
     pub fn lists(&self, coordinator: NodeId, key: CoordinatorKey<'_>) -> bool {
-        match self.image.partition_for(key).filter(|_| self.image.has_stand_ins()) {
-            Some(id) => self.stand_in_for_keys_of(id) == Some(self.me),
-            None => self.stands_for(coordinator),
+        match self.image.partition_for(key) {
+            Some(id) => self.front_for_keys_of(id) == Some(self.me),
+            None => self.answers_for(coordinator),
         }
     }
 
-    /// Whether the answering node stands in for `node`, which clients do not see. Exactly one visible node does.
-    pub fn stands_for(&self, node: NodeId) -> bool {
-        if self.has_stand_ins() {
-            self.stand_in_for_node(node) == Some(self.me)
-        } else {
-            node == self.me
-        }
+    /// Whether this node answers for `node`, which clients do not see. Exactly one visible node does.
+    pub fn answers_for(&self, node: NodeId) -> bool {
+        self.front_for_node(node) == Some(self.me)
     }
 
-    fn has_stand_ins(&self) -> bool {
-        self.is_gateways || self.image.has_stand_ins()
-    }
-
-    fn stand_in_for_keys_of(&self, id: TopicIdPartition) -> Option<NodeId> {
+    fn front_for_keys_of(&self, id: TopicIdPartition) -> Option<NodeId> {
         let partition = self.image.topic_by_id(id.topic_id)?.partitions.get(&id.partition)?;
         if !self.is_gateways
             && let Some(leader) = self.leader(id.topic_id, id.partition, partition)
         {
             return Some(leader);
         }
-        self.stand_in_for(key_of(id))
+        self.front_for(key_of(id))
     }
 
-    fn stand_in_for_node(&self, node: NodeId) -> Option<NodeId> {
-        self.stand_in_for(u64::from(node.0.unsigned_abs()))
+    fn front_for_node(&self, node: NodeId) -> Option<NodeId> {
+        self.front_for(u64::from(node.0.unsigned_abs()))
     }
 
-    fn stand_in_for(&self, key: u64) -> Option<NodeId> {
+    fn front_for(&self, key: u64) -> Option<NodeId> {
         pick(key, self.live_nodes().map(|node| node.id))
     }
 }
 
 impl<'a> Listed<'a> {
-    fn is_at_address_of(&self, other: &Self) -> bool {
-        (&self.host, self.port) == (&other.host, other.port)
-    }
-
     /// A stable id. A gateway's node id changes at every start, and librdkafka's transactions hang if a coordinator's id disappears.
     fn id_of_address(&self) -> NodeId {
         let hash =
@@ -298,27 +243,26 @@ mod tests {
     use super::*;
     use crate::sample::{self, gateway};
 
+    /// By the ids under which the gateways are registered.
     fn leaders(image: &Image, me: i32) -> BTreeMap<PartitionIndex, NodeId> {
-        let me = Listed { id: NodeId(me), host: "me".into(), port: 1, rack: None, fenced: false };
+        let host = format!("host-{me}").into();
+        let me = Listed { id: NodeId(me), host, port: 9092, rack: None, fenced: false };
         let view = View::through_gateways(image, "kafka", me);
         let topic = image.topic("many").unwrap();
         let leader = |(index, partition): (&PartitionIndex, &Partition)| {
-            (*index, view.leader(topic.id, *index, partition).unwrap())
+            (*index, view.registered_id(view.leader(topic.id, *index, partition).unwrap()))
         };
         topic.partitions.iter().map(leader).collect()
     }
 
     #[test]
     fn nodes_are_shown_with_their_endpoint_of_the_listener_that_was_asked() {
-        let mut both = sample::coordinator(7, false);
+        let mut both = Registration { role: NodeRole::Broker, ..gateway(7, false) };
         both.endpoints.push(Endpoint { listener: "outside".into(), host: "far".into(), port: 1 });
-        let image = sample::coordinated(1, &[both]);
-        let topic_id = image.topic("__consumer_offsets").unwrap().id;
-        let partition = TopicIdPartition { topic_id, partition: PartitionIndex(0) };
+        let image = sample::with_nodes(&[], &[both]);
         for (listener, hosts) in [("kafka", &["host-1", "host-7"][..]), ("outside", &["far"])] {
             let view = View::direct(&image, listener, NodeId(7));
             assert_eq!(view.nodes().map(|node| &*node.host).collect::<Vec<_>>(), hosts);
-            assert_eq!(view.coordinator(partition), view.nodes().last());
         }
     }
 
@@ -332,39 +276,11 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_and_a_coordinator_behind_one_listener_are_shown_as_one_node() {
-        let mut beside = sample::coordinator(7, false);
-        beside.endpoints[0].host = "host-1".to_owned();
-        let image = sample::coordinated(1, &[beside]);
-        let view = View::direct(&image, "kafka", NodeId(1));
-        assert_eq!(view.nodes().map(|node| node.id).collect::<Vec<_>>(), [NodeId(1)]);
-        let topic_id = image.topic("__consumer_offsets").unwrap().id;
-        let partition = TopicIdPartition { topic_id, partition: PartitionIndex(0) };
-        assert_eq!(view.coordinator(partition).map(|node| node.id), Some(NodeId(1)));
-    }
-
-    #[test]
-    fn a_coordinator_at_the_address_of_a_broker_that_is_gone_is_shown() {
-        let mut later = sample::coordinator(7, false);
-        later.endpoints[0].host = "host-2".to_owned();
-        let gone = Registration { role: NodeRole::Broker, ..gateway(2, true) };
-        let image = sample::coordinated(1, &[gone, later]);
-        let view = View::direct(&image, "kafka", NodeId(1));
-        assert_eq!(
-            view.live_nodes().map(|node| node.id).collect::<Vec<_>>(),
-            [NodeId(1), NodeId(7)]
-        );
-        let topic_id = image.topic("__consumer_offsets").unwrap().id;
-        let partition = TopicIdPartition { topic_id, partition: PartitionIndex(0) };
-        assert_eq!(view.coordinator(partition).map(|node| node.id), Some(NodeId(7)));
-    }
-
-    #[test]
-    fn the_leader_of_its_partition_stands_in_for_the_coordinator_of_a_group() {
+    fn the_leader_of_its_partition_answers_for_the_coordinator_of_a_group() {
         let second = Registration { role: NodeRole::Broker, ..gateway(2, false) };
         let coordinators = [7, 8, 9].map(|id| sample::coordinator(id, false));
         let nodes = [&[second][..], &coordinators].concat();
-        let image = sample::with_stand_ins(sample::coordinated(1, &nodes));
+        let image = sample::coordinated(1, &nodes);
         let topic_id = image.topic("__consumer_offsets").unwrap().id;
         let partition = TopicIdPartition { topic_id, partition: PartitionIndex(0) };
         let view = |me| View::direct(&image, "kafka", NodeId(me));
@@ -379,12 +295,13 @@ mod tests {
 
     #[test]
     fn a_gateway_is_the_same_node_to_clients_after_a_restart() {
-        let image = |nodes| sample::with_stand_ins(sample::with_nodes(&[("many", 30)], nodes));
+        let image = |nodes| sample::with_nodes(&[("many", 30)], nodes);
         let mut restarted = gateway(9, false);
         restarted.endpoints[0].host = "host-7".to_owned();
         let (before, after) = ([gateway(7, false)], [gateway(7, true), restarted]);
         let (before, after) = (image(&before), image(&after));
-        assert_eq!(leaders(&before, 8), leaders(&after, 20));
+        let shown = |image, me| Vec::from_iter(view_of(image, me).nodes().map(|it| it.id));
+        assert_eq!(shown(&before, 7), shown(&after, 9));
 
         let me = Listed { id: NodeId(8), host: "me".into(), port: 1, rack: None, fenced: false };
         let view = View::through_gateways(&before, "kafka", me);
@@ -427,13 +344,11 @@ mod tests {
 
     #[test]
     fn a_gateway_names_leaders_in_its_own_rack_and_lists_all_gateways() {
-        let old = sample::with_nodes(&[("many", 99)], &in_racks());
-        for image in [sample::with_stand_ins(old.clone()), old] {
-            assert_eq!(leading(&image, 7), BTreeSet::from([7, 8]));
-            assert_eq!(leading(&image, 10), BTreeSet::from([10]));
-            assert_eq!(leading(&image, 11), BTreeSet::from([7, 8, 10, 11]));
-            assert_eq!(view_of(&image, 10).live_nodes().count(), 4);
-        }
+        let image = sample::with_nodes(&[("many", 99)], &in_racks());
+        assert_eq!(leading(&image, 7), BTreeSet::from([7, 8]));
+        assert_eq!(leading(&image, 10), BTreeSet::from([10]));
+        assert_eq!(leading(&image, 11), BTreeSet::from([7, 8, 10, 11]));
+        assert_eq!(view_of(&image, 10).live_nodes().count(), 4);
     }
 
     #[test]
@@ -442,7 +357,7 @@ mod tests {
         for gateway in &mut gateways {
             gateway.endpoints[0].host = "edge".to_owned();
         }
-        let image = sample::with_stand_ins(sample::with_nodes(&[("many", 9)], &gateways));
+        let image = sample::with_nodes(&[("many", 9)], &gateways);
         for me in [7, 10, 11] {
             assert_eq!(leading(&image, me), BTreeSet::from([me]));
         }
@@ -451,7 +366,7 @@ mod tests {
     #[test]
     fn one_gateway_of_all_racks_lists_a_group() {
         let nodes = [&[sample::coordinator(6, false)][..], &in_racks()].concat();
-        let image = sample::with_stand_ins(sample::coordinated(1, &nodes));
+        let image = sample::coordinated(1, &nodes);
         let lists = |me: &i32| view_of(&image, *me).lists(NodeId(6), CoordinatorKey::Group("g"));
         assert_eq!([7, 8, 10, 11].into_iter().filter(lists).count(), 1);
     }
@@ -483,14 +398,10 @@ mod tests {
             rack: None,
             fenced: false,
         };
-        for id in [7, 9] {
-            let view = View::through_gateways(&image, "kafka", beside(id));
-            assert_eq!(
-                view.nodes().map(|node| node.id).collect::<Vec<_>>(),
-                [NodeId(7), NodeId(8)]
-            );
-            assert_eq!(view.controller_id(), NodeId(7));
-        }
+        let [by_7, by_9] = [7, 9].map(|id| View::through_gateways(&image, "kafka", beside(id)));
+        let ids = |view: &View<'_>| Vec::from_iter(view.nodes().map(|node| node.id));
+        assert_eq!((ids(&by_7).len(), ids(&by_7)), (2, ids(&by_9)));
+        assert_eq!(by_7.controller_id(), by_9.controller_id());
     }
 
     #[test]

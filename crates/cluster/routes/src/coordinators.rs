@@ -17,7 +17,6 @@ use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use thalweg_controller_client::{ControllerClient, NewTopic};
 use thalweg_kafka::{ApiKey, Reader, Request, Response, Writer};
-use thalweg_kafka_cluster::{TRANSACTIONS_OFF, TRANSACTIONS_OFF_CODE};
 use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Feed;
 use thalweg_proto::internal::coordinator::v1 as proto;
@@ -96,9 +95,6 @@ impl RoutedCoordinators {
         call: impl Fn(Client) -> BoxFuture<'static, Result<T, Error>>,
         verdict: impl Fn(&T) -> Verdict,
     ) -> Result<T, Error> {
-        if key.topic() == TRANSACTIONS_TOPIC && !self.feed.image().has_transactions() {
-            return Err(Error::new(TRANSACTIONS_OFF_CODE, TRANSACTIONS_OFF));
-        }
         let end = Instant::now() + COORDINATOR_WAIT_MAX;
         let mut pause = RETRY_PAUSE_FIRST;
         // If this fails, the lookup below reports that the key has no coordinator.

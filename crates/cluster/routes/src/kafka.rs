@@ -104,14 +104,8 @@ pub fn divergence(
     })
 }
 
-/// Decodes the timestamp of a ListOffsets request. `None` yields neither an offset nor an error.
-///
-/// Until the cluster has tiered storage, the local log is the whole log, and a broker may not know the queries about them.
-pub fn offset_query(
-    timestamp: i64,
-    version: i16,
-    has_tiered_storage: bool,
-) -> Result<Option<OffsetQuery>, ErrorCode> {
+/// Decodes the timestamp of a ListOffsets request.
+pub fn offset_query(timestamp: i64, version: i16) -> Result<OffsetQuery, ErrorCode> {
     let known_since = match timestamp {
         MAX_TIMESTAMP => 7,
         EARLIEST_LOCAL => 8,
@@ -123,14 +117,13 @@ pub fn offset_query(
         return Err(ErrorCode::UnsupportedVersion);
     }
     Ok(match timestamp {
-        EARLIEST_LOCAL if has_tiered_storage => Some(OffsetQuery::EarliestLocal),
-        LATEST_TIERED if has_tiered_storage => Some(OffsetQuery::LatestTiered),
-        EARLIEST_PENDING_UPLOAD if has_tiered_storage => Some(OffsetQuery::EarliestPendingUpload),
-        LATEST => Some(OffsetQuery::Latest),
-        EARLIEST | EARLIEST_LOCAL => Some(OffsetQuery::Earliest),
-        MAX_TIMESTAMP => Some(OffsetQuery::MaxTimestamp),
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => None,
-        at if at >= 0 => Some(OffsetQuery::Timestamp(Timestamp(at))),
+        LATEST => OffsetQuery::Latest,
+        EARLIEST => OffsetQuery::Earliest,
+        MAX_TIMESTAMP => OffsetQuery::MaxTimestamp,
+        EARLIEST_LOCAL => OffsetQuery::EarliestLocal,
+        LATEST_TIERED => OffsetQuery::LatestTiered,
+        EARLIEST_PENDING_UPLOAD => OffsetQuery::EarliestPendingUpload,
+        at if at >= 0 => OffsetQuery::Timestamp(Timestamp(at)),
         _ => return Err(ErrorCode::UnsupportedVersion),
     })
 }

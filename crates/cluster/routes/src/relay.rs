@@ -12,9 +12,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use thalweg_kafka::{Reply, Request, RequestContext, ServedBy, served_by};
+use thalweg_kafka::{Reply, Request, RequestContext, served_by};
 use thalweg_kafka_cluster::Member;
-use thalweg_metadata_core::Image;
 
 use self::forwarder::Forwarder;
 use self::turns::Turns;
@@ -31,15 +30,7 @@ impl Relay {
         Self { coordinators, commits: Turns::default() }
     }
 
-    /// Whether the request is for a coordinator. While transactions are off, a coordinator may be of a release that does not know their calls.
-    pub fn takes(image: &Image, request: &Request) -> bool {
-        match request.served_by() {
-            ServedBy::TransactionCoordinator => image.has_transactions(),
-            other => other.is_coordinator(),
-        }
-    }
-
-    /// Answers a request that it [takes](Self::takes). `member` is the node that was asked.
+    /// Answers a request that is for a coordinator. `member` is the node that was asked.
     #[inline(never)]
     pub fn answer<'a>(
         &'a self,

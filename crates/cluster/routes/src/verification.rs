@@ -18,7 +18,6 @@ use thalweg_kafka::messages::add_partitions_to_txn::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
 use thalweg_kafka::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
-use thalweg_kafka_cluster::TRANSACTIONS_OFF;
 use thalweg_rpc::Error;
 use thalweg_types::{
     CoordinatorKey, ErrorCode, ProducerEpoch, ProducerId, TopicPartition, TransactionProtocol,
@@ -217,7 +216,6 @@ fn verdict(transaction: &Transaction, at: &TopicPartition, code: Option<i16>) ->
             format!("{at} is not part of an open transaction")
         }
         ErrorCode::ConcurrentTransactions => "its previous transaction is still ending".to_owned(),
-        ErrorCode::TransactionalIdAuthorizationFailed => TRANSACTIONS_OFF.to_owned(),
         _ => format!("its coordinator answered {code}"),
     };
     let error = Error::new(code, format!("transactional id {id:?}: {why}")).not_applied();

@@ -37,8 +37,8 @@ use thalweg_types::{
 };
 
 use crate::wire::Token;
-use session::Session;
-use slot::{Place, Slot};
+use session::ClientFetchSession;
+use slot::{Slot, SlotPosition};
 
 pub use gap::Gap;
 pub use locating::offsets_request;
@@ -57,7 +57,7 @@ pub struct Fetches {
     paused: BTreeSet<TopicPartition>,
     /// Partitions with buffered batches, in the order of their turns.
     turns: VecDeque<TopicPartition>,
-    sessions: BTreeMap<NodeId, Session>,
+    sessions: BTreeMap<NodeId, ClientFetchSession>,
     flights: BTreeMap<Token, Flight>,
     failures: BTreeMap<TopicPartition, Failure>,
     starts: BTreeMap<TopicPartition, Stored>,
@@ -218,7 +218,7 @@ impl Fetches {
     /// Drops what is buffered and in flight. Returns whether the partition is assigned.
     pub fn seek(&mut self, partition: &TopicPartition, position: Position) -> bool {
         let Some(slot) = self.slots.get_mut(partition) else { return false };
-        (slot.place, slot.flight) = (Place::Seeking(position), None);
+        (slot.place, slot.flight) = (SlotPosition::Seeking(position), None);
         (slot.not_before, slot.corrupt) = Default::default();
         self.failures.remove(partition);
         self.starts.remove(partition);

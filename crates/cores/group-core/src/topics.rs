@@ -40,7 +40,7 @@ pub trait Topics {
     fn stores_share_topics(&self) -> bool {
         false
     }
-    /// Whether the cluster's feature level lets a group store its first use of a topic.
+    /// Whether a group stores its first use of a topic. Without that, added partitions are like all others.
     fn stores_first_uses(&self) -> bool {
         false
     }

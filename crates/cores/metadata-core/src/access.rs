@@ -55,7 +55,7 @@ pub const WILDCARD: &str = "*";
 /// Kafka's config that opens the resources that no ACL names.
 pub const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 
-/// Stores the audit log. See [`Image::is_audit_topic`](crate::Image::is_audit_topic).
+/// Stores the audit log. See [`is_reserved_topic`](crate::is_reserved_topic).
 pub const AUDIT_TOPIC: &str = "__audit";
 
 /// The ACLs, roles and authorization mode of a cluster.

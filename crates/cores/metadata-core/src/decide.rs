@@ -11,6 +11,7 @@ mod coordinators;
 mod degraded;
 mod election;
 mod features;
+mod floor;
 mod leaders;
 mod log_starts;
 mod mirrors;

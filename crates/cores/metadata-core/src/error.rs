@@ -238,7 +238,7 @@ pub enum Error {
     #[error(
         "{subject} needs feature {feature} at level {level}: upgrade every node, then run `thalweg \
          cluster features {feature}={level}`",
-        subject = .0.subject, feature = .0.feature, level = .0.level
+        subject = .0.subject, feature = crate::THALWEG_VERSION, level = .0.level
     )]
     LevelTooLow(RequiredLevel),
 
@@ -260,8 +260,6 @@ pub enum Error {
 /// What is wrong with the level wanted for a feature.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FeatureRefusal {
-    #[error("it reserves the name of the topic {0}; copy and delete that topic first")]
-    ReservesTopic(&'static str),
     #[error("this cluster has no such feature")]
     Unknown,
     #[error("level {level} is outside the supported range {min} to {max}")]
@@ -370,7 +368,6 @@ impl Error {
             Self::ControllerBehind => ErrorCode::NotController,
             Self::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
             Self::StalePartitionEpoch { .. } => ErrorCode::InvalidUpdateVersion,
-            // Not Kafka's UNSUPPORTED_VERSION: coordinators and gateways of release 0.1.0 would retry that indefinitely.
             Self::IncompatibleBuild { .. } => ErrorCode::InvalidRegistration,
             Self::LevelTooLow(_) => ErrorCode::UnsupportedVersion,
             Self::IneligibleReplica(_) => ErrorCode::IneligibleReplica,

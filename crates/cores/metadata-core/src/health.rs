@@ -17,7 +17,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_types::{Moment, NodeId};
 
-use crate::features::{CLOCK_LEVEL, DEAD_DISK_LEVEL, HEALTH_LEVEL, THALWEG_VERSION};
 use crate::image::Image;
 use crate::record::{Degradation, NodeRole, Record};
 use disk::DiskWaits;
@@ -91,9 +90,6 @@ impl Health {
         let Some(node) = image.node(broker).filter(|node| node.is_live()) else {
             return Vec::new();
         };
-        if image.feature_level(THALWEG_VERSION) < HEALTH_LEVEL {
-            return Vec::new();
-        }
         let (symptom, lasted_ms) = self.observe(image, broker, report, now);
         let verdict = self.verdict(broker, node.degraded, symptom, lasted_ms);
         let mut records = Vec::new();
@@ -180,17 +176,15 @@ impl Health {
     /// The gravest symptom that the broker shows now. A disk that has stopped comes first.
     fn symptom(&self, image: &Image, broker: NodeId, now: Moment) -> Option<Degradation> {
         let Observed { report, disk, .. } = self.nodes.get(&broker)?;
-        let is_wrong = report.is_clock_wrong && image.feature_level(THALWEG_VERSION) >= CLOCK_LEVEL;
-        let of_clock = is_wrong.then_some(Degradation::ClockWrong);
+        let of_clock = report.is_clock_wrong.then_some(Degradation::ClockWrong);
         // The only broker has nobody to compare with.
         if image.node(broker)?.role != NodeRole::Broker || image.live_brokers().count() == 1 {
             return of_clock;
         }
-        let may_be_dead = image.feature_level(THALWEG_VERSION) >= DEAD_DISK_LEVEL;
         let has_hung = report.disk_wait_ms / DEAD_TIMEOUTS >= self.timeout_ms;
         match self.disk_symptom(image, broker, now) {
-            _ if may_be_dead && report.log_dir_failed => Some(Degradation::DiskDead),
-            Some(Degradation::DiskHangs) if may_be_dead && has_hung => Some(Degradation::DiskDead),
+            _ if report.log_dir_failed => Some(Degradation::DiskDead),
+            Some(Degradation::DiskHangs) if has_hung => Some(Degradation::DiskDead),
             hangs @ Some(Degradation::DiskHangs) if disk.has_waited(0, now) => hangs,
             _ if report.disk_full => Some(Degradation::DiskFull),
             _ if self.cut_off(image, now).contains(&broker) => Some(Degradation::CutOff),

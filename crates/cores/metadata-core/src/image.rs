@@ -151,7 +151,7 @@ pub struct Partition {
     /// Replicas that have not yet shown that what was committed before `durability` became `fsync` is on their disks (R19). After an
     /// unclean restart they count as on a `replicated` topic.
     pub unproven: Vec<NodeId>,
-    /// When it was added to its topic. `None` if it came with the topic, or before [`REQUEST_ID_LEVEL`](crate::REQUEST_ID_LEVEL).
+    /// When it was added to its topic. `None` if it came with the topic, or was added before `thalweg.version` 5.
     pub added_at: Option<Timestamp>,
     /// `None`: its replication factor changes only on request.
     pub factor_range: Option<FactorRange>,

@@ -58,6 +58,7 @@ mod rolling;
 mod sender;
 mod sessions;
 mod shared_map;
+mod system_topics;
 mod witnesses;
 
 pub use balancer::{
@@ -78,12 +79,9 @@ pub use decide::{
 };
 pub use error::{Error, FeatureRefusal, Holdout, MirrorRefusal};
 pub use features::{
-    ADDED_PARTITIONS_LEVEL, ARCHIVE_VERSION, CHECKPOINT_LEVEL, CLOCK_LEVEL, COMPACTION_LEVEL,
-    DEAD_DISK_LEVEL, FEATURES, Feature, GROUP_VERSION, HAS_BUCKET, HEALTH_LEVEL, HISTORY_LEVEL,
-    LINEAGE_LEVEL, LOG_START_LEVEL, MIRROR_VERSION, PASS_LEVEL, REGISTRY_VERSION,
-    REMOTE_ERASURE_LEVEL, REQUEST_ID_LEVEL, RequiredLevel, SECURITY_VERSION, SHARE_BACKUP_LEVEL,
-    SHARE_TOPICS_LEVEL, SHARE_VERSION, SOURCE_RULES_LEVEL, STAND_IN_LEVEL, STREAMS_VERSION,
-    SupportedFeatures, THALWEG_VERSION, TRANSACTION_VERSION,
+    FEATURES, Feature, GROUP_VERSION, HAS_BUCKET, HISTORY_LEVEL, LOG_START_LEVEL, PASS_LEVEL,
+    REMOTE_ERASURE_LEVEL, RequiredLevel, SHARE_BACKUP_LEVEL, SHARE_TOPICS_LEVEL,
+    SOURCE_RULES_LEVEL, SupportedFeatures, THALWEG_VERSION,
 };
 pub use health::{Flush, HealthReport, health_patience_ms};
 pub use image::{
@@ -107,7 +105,5 @@ pub use record::{
 pub use rolling::{CatchingUp, NotYet, Stops, Turns};
 pub use sender::{Fingerprint, Sender};
 pub use sessions::{HoldId, SessionTiming, Sessions};
-
-/// Stores the schema registry. See [`Image::is_reserved_topic`].
-pub const SCHEMAS_TOPIC: &str = "__schemas";
+pub use system_topics::{SCHEMAS_TOPIC, is_internal_topic, is_reserved_topic};
 pub use witnesses::{Testimony, no_quorum_at};

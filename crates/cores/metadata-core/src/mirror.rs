@@ -90,11 +90,6 @@ impl Mirror {
         self.state != MirrorState::Promoted || self.writes_back
     }
 
-    /// Whether it has a field that release 0.4.0 would drop.
-    pub(crate) fn needs_owners_level(&self) -> bool {
-        self.keeps_history || self.followed_configs.is_some() || !self.source_ends.is_empty()
-    }
-
     pub fn is_halted(&self, partition: PartitionIndex) -> bool {
         self.halts.values().any(|halt| halt.partitions.contains(&partition))
     }

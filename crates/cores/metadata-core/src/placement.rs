@@ -45,4 +45,4 @@ pub(crate) use new_partitions::Placement;
 pub use obstacle::{Obstacle, ObstacleKind, StayReason, Staying};
 pub use plan::{BrokerLoad, Evening, Goal, Move, Plan, Reason};
 pub use usage::{Disk, PartitionUsage, Usage};
-pub(crate) use usage::{FULL_PERCENT, Room};
+pub(crate) use usage::{DiskRoom, FULL_PERCENT};

@@ -32,8 +32,6 @@ pub struct SourceTopic {
 pub struct TargetView {
     pub topics: BTreeMap<TopicName, TargetTopic>,
     pub owners: Vec<Ownership>,
-    /// False until `mirror.version` is raised after an upgrade.
-    pub records_owners: bool,
     /// The user's permissions hide a mirror topic.
     pub is_filtered: bool,
 }
@@ -108,8 +106,6 @@ pub struct Survey {
     /// topic that the source no longer has is left out.
     pub mirrors: BTreeMap<TopicName, Mirror>,
     pub owners: Owners,
-    /// See [`TargetView::records_owners`].
-    pub records_owners: bool,
     /// Before the first call that it needed.
     pub began: Option<Moment>,
 }
@@ -133,7 +129,7 @@ impl Survey {
     pub fn new(
         selection: &Selection,
         SourceView { cluster_id, topics: mut there }: SourceView,
-        TargetView { topics: mut here, owners, records_owners, is_filtered }: TargetView,
+        TargetView { topics: mut here, owners, is_filtered }: TargetView,
         began: Moment,
     ) -> Self {
         let names =
@@ -165,15 +161,7 @@ impl Survey {
             Some((name.clone(), Topic { name, standing, there, here, pause: None, may_be_hidden }))
         };
         let topics = names.into_iter().filter_map(topic).collect();
-        Self {
-            cluster_id,
-            topics,
-            source_names,
-            mirrors,
-            owners,
-            records_owners,
-            began: Some(began),
-        }
+        Self { cluster_id, topics, source_names, mirrors, owners, began: Some(began) }
     }
 
     /// `returned` are the topics that have the mark of a return at the source.

@@ -20,8 +20,6 @@ pub enum Error {
     TooLarge(usize),
     #[error("another broker has begun a backup meanwhile")]
     Overtaken,
-    #[error("backups are off until you run `thalweg cluster features --latest`")]
-    FeatureOff,
     #[error("not a cluster id; `thalweg backup list --all-clusters` shows those in the bucket")]
     InvalidClusterId,
     #[error(
@@ -51,8 +49,6 @@ pub enum Error {
     RestoreLoses(String),
     #[error("the schema registry here has other schemas than the backup, such as {0}")]
     OtherSchemas(String),
-    #[error("the backup has schemas; run `thalweg cluster features --latest` first")]
-    RegistryOff,
     #[error(
         "the restore is not finished: {count} of the groups lack their offsets. Stop their \
          consumers, and repeat it. Group {group:?}: {cause}"

@@ -136,6 +136,7 @@ fn body_to_proto(body: &Body) -> proto::Body {
 fn body_from_proto(body: proto::Body) -> Result<Body, DecodeError> {
     let mut image = Image::default();
     apply_facts(&mut image, body.metadata.ok_or(DecodeError::Missing { field: "metadata" })?)?;
+    let image = image.with(&image.decide_free_reserved_names().records);
     let offset = |it: proto::GroupOffset| {
         let topic_id = TopicId(uuid_from_proto("topic_id", &it.topic_id)?);
         let at = TopicIdPartition { topic_id, partition: PartitionIndex(it.partition) };

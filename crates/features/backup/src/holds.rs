@@ -22,7 +22,6 @@ impl Backups {
         request: proto::ReleaseHoldRequest,
     ) -> Result<proto::ReleaseHoldResponse, Error> {
         let (holder, own) = (parse_cluster_id(&request.cluster_id)?, self.own_id());
-        self.require_feature()?;
         let adopted = self.image().restoration().filter(|it| it.is_adopted && holder != own);
         let mut found = Vec::new();
         for held in [Some(own), adopted.map(|it| it.source)].into_iter().flatten() {
@@ -82,7 +81,6 @@ impl Backups {
         request: proto::AdoptSourceRequest,
     ) -> Result<proto::AdoptSourceResponse, Error> {
         let source = parse_cluster_id(&request.cluster_id)?;
-        self.require_feature()?;
         if !self.image().restoration().is_some_and(|it| it.source == source && it.is_finished) {
             return Err(Error::NotSource(source));
         }

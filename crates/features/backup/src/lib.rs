@@ -161,10 +161,6 @@ impl Backups {
             seconds => format!("{} h ago", seconds / 3_600),
         }
     }
-
-    fn require_feature(&self) -> Result<(), Error> {
-        if self.image().has_tiered_storage() { Ok(()) } else { Err(Error::FeatureOff) }
-    }
 }
 
 fn parse_cluster_id(text: &str) -> Result<ClusterId, Error> {

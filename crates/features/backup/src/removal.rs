@@ -21,7 +21,6 @@ impl Backups {
         request: proto::RemoveFolderRequest,
     ) -> Result<proto::RemoveFolderResponse, Error> {
         let cluster = parse_cluster_id(&request.cluster_id)?;
-        self.require_feature()?;
         if cluster == self.own_id() {
             return Err(Error::RemovalOfItself);
         }

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_metadata_core::access::Mode;
-use thalweg_metadata_core::{BackupChange, Image, Record, SCHEMAS_TOPIC, Topic};
+use thalweg_metadata_core::{BackupChange, Image, Record, Topic};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_tiered_storage::{BrokenObject, ManifestRepair, Names};
 use thalweg_types::{ClusterId, ErrorCode, Offset, RemoteLog, TopicIdPartition, TopicPartition};
@@ -39,7 +39,6 @@ impl Backups {
         request: proto::RestoreClusterRequest,
     ) -> Result<proto::RestoreClusterResponse, Error> {
         let source = parse_cluster_id(&request.cluster_id)?;
-        self.require_feature()?;
         if source == self.own_id() {
             return Err(thalweg_metadata_core::Error::RestoreOfItself.into());
         }
@@ -64,9 +63,6 @@ impl Backups {
             |topic| format!("The topic {topic} was deleted here meanwhile, and is left out.");
         plan.warnings
             .extend(shortened(deleted.iter().filter(|_| begun.is_some()).map(left_out).collect()));
-        if !body.schemas.is_empty() && !here.is_reserved_topic(SCHEMAS_TOPIC) {
-            return Err(Error::RegistryOff);
-        }
         // Every reason to refuse is checked before the hold is written, so that a refused restore does not stop the source's garbage
         // collection.
         self.lacking_schemas(&body.schemas, begun.is_some()).await?;

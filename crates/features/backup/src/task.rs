@@ -54,7 +54,6 @@ impl Backups {
         &self,
         _: proto::CreateBackupRequest,
     ) -> Result<proto::CreateBackupResponse, Error> {
-        self.require_feature()?;
         // The operator's backup queues for the lock first. Otherwise the regular backup could give way and take the lock again.
         let (_turn, ()) =
             tokio::join!(biased; self.turn.lock(), async { self.wanted.notify_waiters() });

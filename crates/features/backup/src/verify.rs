@@ -68,7 +68,6 @@ impl Backups {
         request: proto::VerifyBackupsRequest,
     ) -> Result<proto::VerifyBackupsResponse, Error> {
         let proto::VerifyBackupsRequest { quick, accept_data_loss, page_token } = request;
-        self.require_feature()?;
         let from = (!page_token.is_empty()).then(|| BrokenObject::of_mark(&page_token));
         let from = from.map(|it| it.ok_or(Error::InvalidPageToken)).transpose()?;
         match self.check_claim().await {

@@ -44,9 +44,7 @@ impl RegistryFeed {
         let mut changes = self.parts.feed.changed();
         loop {
             let source = self.parts.feed.with_image(|image| {
-                let topic = image
-                    .topic(SCHEMAS_TOPIC)
-                    .filter(|_| image.is_reserved_topic(SCHEMAS_TOPIC))?;
+                let topic = image.topic(SCHEMAS_TOPIC)?;
                 let partition =
                     topic.partitions.get(&PARTITION).filter(|it| it.leader.is_some())?;
                 Some((topic.id, partition.leader_epoch))

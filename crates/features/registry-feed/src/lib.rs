@@ -80,15 +80,9 @@ impl RegistryFeed {
         self.copy.read()
     }
 
-    /// Before the feature version is raised, a client's topic may have the registry topic's name.
-    pub fn is_enabled(&self) -> bool {
-        self.parts.feed.with_image(|image| image.is_reserved_topic(SCHEMAS_TOPIC))
-    }
-
     /// As far as this node knows.
     pub fn has_topic(&self) -> bool {
-        self.is_enabled()
-            && self.parts.feed.with_image(|image| image.topic(SCHEMAS_TOPIC).is_some())
+        self.parts.feed.with_image(|image| image.topic(SCHEMAS_TOPIC).is_some())
     }
 
     /// The last event that may have taken schemas from the log. A recovery that cannot prove a log complete counts as an unclean election.

@@ -61,12 +61,12 @@ struct Table {
 
 struct Entry {
     next_epoch: i32,
-    session: Arc<sync::Mutex<Session>>,
+    session: Arc<sync::Mutex<ShareSession>>,
     /// Dropping this sender stops the task that watches the session's connection.
     _watch: oneshot::Sender<()>,
 }
 
-struct Session {
+struct ShareSession {
     fetcher: ShareFetcher,
     /// Offsets that were acquired and not acknowledged. Expired locks stay in the count, which only makes a drain take its full time.
     unacknowledged: u64,
@@ -237,7 +237,7 @@ impl Sessions {
         context: &RequestContext,
         key: &Key,
         epoch: i32,
-    ) -> Result<Arc<sync::Mutex<Session>>, ShareError> {
+    ) -> Result<Arc<sync::Mutex<ShareSession>>, ShareError> {
         let mut open = self.0.open.lock();
         if epoch == INITIAL_EPOCH {
             if open.len() >= SESSIONS_MAX && !open.contains_key(key) {
@@ -264,7 +264,7 @@ impl Sessions {
 
     fn open(&self, context: &RequestContext, key: &Key) -> Entry {
         let partition_count = Arc::clone(&self.0.partition_count);
-        let session = Arc::new(sync::Mutex::new(Session {
+        let session = Arc::new(sync::Mutex::new(ShareSession {
             fetcher: ShareFetcher::new(key.0.clone(), key.1.0),
             unacknowledged: 0,
             counted_partitions: 0,
@@ -288,7 +288,7 @@ impl Sessions {
 async fn end_broken_session(
     table: &Weak<Table>,
     key: Key,
-    session: &Weak<sync::Mutex<Session>>,
+    session: &Weak<sync::Mutex<ShareSession>>,
 ) -> Option<()> {
     let (table, session) = (table.upgrade()?, session.upgrade()?);
     {
@@ -307,7 +307,7 @@ async fn end_broken_session(
     Some(())
 }
 
-impl Session {
+impl ShareSession {
     fn change(
         &mut self,
         added: Vec<TopicIdPartition>,
@@ -365,7 +365,7 @@ impl Session {
     }
 }
 
-impl Drop for Session {
+impl Drop for ShareSession {
     fn drop(&mut self) {
         self.partition_count.fetch_sub(self.counted_partitions, Ordering::Relaxed);
     }

@@ -44,4 +44,4 @@ pub use core::{
 pub use fence::{FENCE_KEY, Fence};
 pub use machine::{Action, Limits, Machine, Report, Ticket};
 pub use port::{Condition, LogEnds, LogPort, NoOrders, OrderPort, PortError};
-pub use shell::{Counts, Lease, Shell, ShellOptions, Standing};
+pub use shell::{Counts, LeaseEnd, Shell, ShellOptions, Standing};

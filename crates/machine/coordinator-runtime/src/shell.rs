@@ -50,7 +50,7 @@ const RESUME_TRIES: u32 = 12;
 const PAUSE_MS_MAX: u64 = 60_000;
 
 /// Until when the coordinator's session surely holds; `None`: it does not.
-pub type Lease = Arc<dyn Fn() -> Option<Moment> + Send + Sync>;
+pub type LeaseEnd = Arc<dyn Fn() -> Option<Moment> + Send + Sync>;
 
 #[derive(Clone)]
 pub struct ShellOptions {
@@ -62,7 +62,7 @@ pub struct ShellOptions {
     /// Random, another one for every shell.
     pub chain_base: u64,
     pub clock: Arc<dyn Clock>,
-    pub lease: Lease,
+    pub lease: LeaseEnd,
     /// Of all partitions together.
     pub counts: Arc<Counts>,
 }

@@ -36,12 +36,7 @@ pub struct ClusterClock {
 #[derive(Debug, Clone, Copy)]
 enum Known {
     Nothing,
-    /// The active controller is of release 0.4.0 or earlier, and tells no time.
-    Untold,
-    Time {
-        time: ClusterTime,
-        heard_at: Moment,
-    },
+    Time { time: ClusterTime, heard_at: Moment },
 }
 
 impl ClusterClock {
@@ -60,15 +55,14 @@ impl ClusterClock {
         Self { is_alone: true, ..Self::new(machine) }
     }
 
-    /// Takes over the answer to a call that was sent at `asked_at`. With `None`, the machine's clock has to do.
-    pub fn follow(&self, time: Option<ClusterTime>, asked_at: Moment) {
+    /// Takes over the answer to a call that was sent at `asked_at`.
+    pub fn follow(&self, time: ClusterTime, asked_at: Moment) {
         let (mut known, heard_at) = (self.known.write(), self.moment());
-        if heard_at.ms_since(asked_at) > ANSWER_MS_MAX {
+        if heard_at.ms_since(asked_at) > ANSWER_MS_MAX || mutant!(Mutant::M103) {
             return;
         }
-        let time = time.filter(|_| !mutant!(Mutant::M103));
-        *known = time.map_or(Known::Untold, |time| Known::Time { time, heard_at });
-        let origin = time.filter(|_| !self.is_alone);
+        *known = Known::Time { time, heard_at };
+        let origin = (!self.is_alone).then_some(time);
         let origin_ms = origin.map_or(NO_ORIGIN, |it| it.now.0.saturating_sub_unsigned(heard_at.0));
         self.origin_ms.store(origin_ms, Ordering::Relaxed);
         drop(known);
@@ -80,7 +74,7 @@ impl ClusterClock {
     pub fn cluster_time(&self) -> Option<ClusterTime> {
         match *self.known.read() {
             Known::Time { time, heard_at } => Some(time.after(self.moment().ms_since(heard_at))),
-            Known::Nothing | Known::Untold => None,
+            Known::Nothing => None,
         }
     }
 
@@ -117,8 +111,8 @@ impl ClusterClock {
     fn bounds(&self, of: fn(ClusterTime) -> AgreedTime) -> AgreedTime {
         let known = *self.known.read();
         match known {
+            Known::Nothing if mutant!(Mutant::M103) => AgreedTime::assumed(self.machine.now()),
             Known::Nothing => AgreedTime::UNKNOWN,
-            Known::Untold => AgreedTime::assumed(self.machine.now()),
             Known::Time { time, heard_at } => {
                 of(time.after(self.moment().ms_since(heard_at))).reaching(self.now())
             }
@@ -168,7 +162,7 @@ mod tests {
         for jump_ms in [60_000, -60_000, 315_360_000_000, -315_360_000_000] {
             let machine = Arc::new(SimClock::new(NOW));
             let clock = ClusterClock::new(machine.clone());
-            clock.follow(Some(TOLD), clock.moment());
+            clock.follow(TOLD, clock.moment());
             machine.jump_to(NOW.saturating_add_ms(jump_ms));
             assert_eq!((clock.now(), clock.agreed()), (NOW, AgreedTime::assumed(NOW)));
             assert_eq!((clock.is_in_doubt(), clock.is_wrong()), (true, false));
@@ -186,17 +180,15 @@ mod tests {
         let machine = Arc::new(SimClock::new(NOW));
         let clock = ClusterClock::new(machine.clone());
         machine.advance_ms(50_000);
-        clock.follow(Some(TOLD), Moment(0));
+        clock.follow(TOLD, Moment(0));
         assert_eq!(clock.agreed(), AgreedTime::UNKNOWN);
-        clock.follow(None, clock.moment());
-        assert_eq!(clock.agreed(), AgreedTime::assumed(machine.now()));
     }
 
     #[test]
     fn a_node_that_is_alone_stamps_by_its_machine_at_once_but_ages_nothing_by_it() {
         let (machine, later) = (Arc::new(SimClock::new(NOW)), NOW.saturating_add_ms(1 << 30));
         let clock = ClusterClock::alone(machine.clone());
-        clock.follow(Some(TOLD), clock.moment());
+        clock.follow(TOLD, clock.moment());
         machine.jump_to(later);
         assert_eq!((clock.now(), clock.is_in_doubt()), (later, false));
         assert_eq!((clock.agreed().ms_since(NOW), clock.agreed().is_future(later)), (0, false));

@@ -39,7 +39,6 @@ const PIECE_BYTES_MAX: usize = 16 << 20;
 /// The broker's `log.cleaner.*` configs. With the default, nothing is cleaned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CleanerConfig {
-    pub scope: CleanerScope,
     /// For topics that are not internal. With 0, no log at all is cleaned.
     pub threads: usize,
     /// The pause when no log is due.
@@ -50,15 +49,6 @@ pub struct CleanerConfig {
     pub piece_bytes: usize,
     /// Read and written, shared evenly by `threads`. The thread for internal topics gets one more such share.
     pub bytes_per_second: u64,
-}
-
-/// What the other nodes of the cluster can cope with.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CleanerScope {
-    Nothing,
-    /// Only internal topics, which no consumer has to read, and no tombstone is erased.
-    InternalTopics,
-    Everything,
 }
 
 impl LogDir {
@@ -186,8 +176,7 @@ impl CleanerConfig {
 impl Default for CleanerConfig {
     fn default() -> Self {
         Self {
-            scope: CleanerScope::Nothing,
-            threads: 1,
+            threads: 0,
             backoff: Duration::from_secs(15),
             map: MapLimits::default(),
             piece_bytes: 512 << 10,

@@ -31,7 +31,7 @@ use crate::segment::Segment;
 
 /// Where a folder is and what its segments need.
 #[derive(Clone, Copy)]
-pub(crate) struct Place<'a> {
+pub(crate) struct CutSite<'a> {
     pub(crate) fs: &'a Arc<dyn Fs>,
     pub(crate) open_files: &'a Arc<OpenFiles>,
     pub(crate) folder: &'a Path,
@@ -56,17 +56,17 @@ pub(crate) fn read(fs: &dyn Fs, folder: &Path) -> io::Result<Found> {
 }
 
 /// Commits the truncation to `to`, durably on return. A full disk is reported as such only if nothing was committed.
-pub(crate) fn decide(place: Place<'_>, to: &LogCheckpoint) -> io::Result<()> {
+pub(crate) fn decide(place: CutSite<'_>, to: &LogCheckpoint) -> io::Result<()> {
     write(place, layout::TRUNCATION, &checkpoint::encode_cut(to, false))
 }
 
 /// Says, durably on return, that nothing is to be cut any more.
-pub(crate) fn settle(place: Place<'_>, to: &LogCheckpoint) -> io::Result<()> {
+pub(crate) fn settle(place: CutSite<'_>, to: &LogCheckpoint) -> io::Result<()> {
     write(place, layout::TRUNCATION, &checkpoint::encode_cut(to, true))
 }
 
 /// Replaces a small file of the folder, durably on return. A full disk is reported as such only if the file is unchanged.
-pub(crate) fn write(place: Place<'_>, name: &str, contents: &[u8]) -> io::Result<()> {
+pub(crate) fn write(place: CutSite<'_>, name: &str, contents: &[u8]) -> io::Result<()> {
     let path = place.folder.join(name);
     let temporary = place.folder.join(format!("{name}.tmp"));
     let file = place.fs.open(&temporary, OpenMode::CreateOrTruncate)?;
@@ -78,7 +78,10 @@ pub(crate) fn write(place: Place<'_>, name: &str, contents: &[u8]) -> io::Result
 
 /// Makes the folder match the committed truncation, durably on return. It is safe to repeat after an interruption. Returns the new active
 /// segment, if it has a file.
-pub(crate) fn carry_out(place: Place<'_>, to: &LogCheckpoint) -> io::Result<Option<Arc<Segment>>> {
+pub(crate) fn carry_out(
+    place: CutSite<'_>,
+    to: &LogCheckpoint,
+) -> io::Result<Option<Arc<Segment>>> {
     let active_base = to.active.base_offset;
     let names: Vec<String> =
         place.fs.list(place.folder)?.into_iter().map(|entry| entry.name).collect();
@@ -130,7 +133,7 @@ fn is_anew(to: &LogCheckpoint) -> bool {
 }
 
 /// The segment that is cut keeps its entries but loses their seal, which a new history of the same size would fit.
-fn remove_abort_files(place: Place<'_>, to: &LogCheckpoint, names: &[String]) -> io::Result<()> {
+fn remove_abort_files(place: CutSite<'_>, to: &LogCheckpoint, names: &[String]) -> io::Result<()> {
     for extension in layout::ABORT_EXTENSIONS {
         let keeps_active = extension == layout::ABORT_INDEX && !to.active.is_empty();
         let stays = |base: &Offset| match base.cmp(&to.active.base_offset) {
@@ -147,7 +150,7 @@ fn remove_abort_files(place: Place<'_>, to: &LogCheckpoint, names: &[String]) ->
     Ok(())
 }
 
-fn remove_segment(place: Place<'_>, base_offset: Offset) -> io::Result<()> {
+fn remove_segment(place: CutSite<'_>, base_offset: Offset) -> io::Result<()> {
     layout::SEGMENT_EXTENSIONS.iter().try_for_each(|extension| {
         let path = place.folder.join(layout::file_name(base_offset, extension));
         remove_file_if_there(&**place.fs, &path)
@@ -177,7 +180,7 @@ fn sync(segment: &Segment, file: &dyn File) -> io::Result<()> {
 }
 
 /// An empty file whose name remembers the log end. Says whether there was room for it: if not, the first batch brings it.
-fn begin_segment(place: Place<'_>, segment: &Segment) -> io::Result<bool> {
+fn begin_segment(place: CutSite<'_>, segment: &Segment) -> io::Result<bool> {
     match segment.create_log() {
         Ok(()) => sync(segment, &*segment.log_file()?).map(|()| true),
         Err(error) if is_out_of_space(&error) => {

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering;
 use std::task::Waker;
 use std::thread::JoinHandle;
@@ -171,7 +170,6 @@ pub(crate) struct Inner {
     suspects: Vec<Suspect>,
     /// The last checkpoint's entries for the suspects. Later checkpoints repeat them until the suspects are set aside.
     suspect_checkpoints: Mutex<BTreeMap<TopicIdPartition, LogCheckpoint>>,
-    checkpoint_may_grow: AtomicBool,
     was_clean: bool,
     /// The session in the clean-shutdown mark that the last owner left.
     clean_session: Option<BrokerEpoch>,

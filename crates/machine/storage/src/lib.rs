@@ -63,7 +63,7 @@ mod tail;
 
 pub use backlog_cache::CacheFigures;
 pub use chunk::{Chunk, FileRange, FileSlice, ReadSlice};
-pub use clean::{Activity, CleanerConfig, CleanerScope, CompactionStatus, RoundReport};
+pub use clean::{Activity, CleanerConfig, CompactionStatus, RoundReport};
 pub use damage::{Damage, DamagedRange};
 pub use dir::{
     DiskSpace, Erasure, LogDir, LogDirOptions, LogObserver, NewLog, NoObserver, Note, Reserve,

@@ -25,19 +25,19 @@ pub(crate) struct OpenFiles {
     pub(crate) damages: Damages,
     pub(crate) indexes: Arc<IndexCache>,
     /// Keyed by address, and may include files that were closed since. A thread that waits for this lock holds no place's lock.
-    open: Mutex<HashMap<usize, Weak<Place>>>,
+    open: Mutex<HashMap<usize, Weak<FileSlot>>>,
 }
 
 /// Where a segment has its file while that is open.
 #[derive(Debug, Default)]
-pub(crate) struct Place {
+pub(crate) struct FileSlot {
     pub(crate) file: Mutex<Option<Arc<dyn File>>>,
     /// Number of the last use; larger is later.
     used: AtomicU64,
     kept: AtomicBool,
 }
 
-impl Place {
+impl FileSlot {
     /// The file must not be closed any more: its name does not lead to it.
     pub(crate) fn keep(&self) {
         self.kept.store(true, Ordering::Release);
@@ -68,12 +68,12 @@ impl OpenFiles {
         }
     }
 
-    pub(crate) fn used(&self, place: &Place) {
+    pub(crate) fn used(&self, place: &FileSlot) {
         place.used.store(self.uses.fetch_add(1, Ordering::Relaxed), Ordering::Relaxed);
     }
 
     /// A place got a file: closes others if that is one too many. The caller holds no place's lock.
-    pub(crate) fn opened(&self, place: &Arc<Place>) {
+    pub(crate) fn opened(&self, place: &Arc<FileSlot>) {
         self.used(place);
         let address = Arc::as_ptr(place).addr();
         let mut open = self.open.lock();
@@ -91,7 +91,7 @@ impl OpenFiles {
         open.retain(|_, other| other.upgrade().is_some_and(|other| other.counts()));
         let Some(surplus) = open.len().checked_sub(self.files_max + 1) else { return };
         let others = open.iter().filter(|(other, _)| **other != address);
-        let mut by_use: Vec<(u64, Arc<Place>)> = others
+        let mut by_use: Vec<(u64, Arc<FileSlot>)> = others
             .filter_map(|(_, other)| other.upgrade())
             .map(|other| (other.used.load(Ordering::Relaxed), other))
             .collect();

@@ -21,7 +21,7 @@ use crate::damage::DamagedRange;
 use crate::error::ReadError;
 use crate::index_cache::Slot;
 use crate::layout;
-use crate::open_files::{OpenFiles, Place};
+use crate::open_files::{FileSlot, OpenFiles};
 
 mod aborts;
 mod damaged;
@@ -83,7 +83,7 @@ pub(crate) struct Segment {
     is_cut: AtomicBool,
     /// In the order of the file.
     damaged: RwLock<Vec<DamagedRange>>,
-    log: Arc<Place>,
+    log: Arc<FileSlot>,
     /// Held while an index file is loaded or changed.
     index_files: Mutex<IndexFiles>,
     index: Arc<Slot>,

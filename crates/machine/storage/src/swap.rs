@@ -29,7 +29,7 @@ use thalweg_log_core::EpochEnd;
 use thalweg_log_core::compaction::{Marks, State, Tombstone};
 use thalweg_types::{LeaderEpoch, Offset, Timestamp};
 
-use crate::cut::{self, Place};
+use crate::cut::{self, CutSite};
 use crate::layout;
 use crate::log::failed_sync;
 
@@ -46,13 +46,13 @@ pub(crate) fn cleaned_path(folder: &Path, base_offset: Offset, extension: &str) 
 }
 
 /// Stores a state without replacing segments, durably on return.
-pub(crate) fn store(place: Place<'_>, state: State) -> io::Result<()> {
+pub(crate) fn store(place: CutSite<'_>, state: State) -> io::Result<()> {
     let text = Decision { state, bounds: Vec::new() }.to_text();
     cut::write(place, layout::COMPACTION, text.as_bytes())
 }
 
 /// Step 2. The new files and their names must be durable. A full disk is reported as such only if nothing is decided.
-pub(crate) fn decide(place: Place<'_>, decision: &Decision) -> io::Result<()> {
+pub(crate) fn decide(place: CutSite<'_>, decision: &Decision) -> io::Result<()> {
     if mutant!(Mutant::M44) {
         remove_sources(place, decision)?;
     }
@@ -60,8 +60,8 @@ pub(crate) fn decide(place: Place<'_>, decision: &Decision) -> io::Result<()> {
 }
 
 /// Steps 3 and 4, durably on return. May be repeated after an interruption.
-pub(crate) fn carry_out(place: Place<'_>, decision: &Decision) -> io::Result<()> {
-    let Place { fs, folder, .. } = place;
+pub(crate) fn carry_out(place: CutSite<'_>, decision: &Decision) -> io::Result<()> {
+    let CutSite { fs, folder, .. } = place;
     remove_sources(place, decision)?;
     for base_offset in decision.bounds.iter().rev().skip(1) {
         for extension in layout::SEGMENT_EXTENSIONS {
@@ -77,8 +77,8 @@ pub(crate) fn carry_out(place: Place<'_>, decision: &Decision) -> io::Result<()>
 }
 
 /// At a start: completes or discards an interrupted swap, and returns the log's state. `None` if a file is damaged.
-pub(crate) fn recover(place: Place<'_>, names: &[String]) -> io::Result<Option<State>> {
-    let Place { fs, folder, .. } = place;
+pub(crate) fn recover(place: CutSite<'_>, names: &[String]) -> io::Result<Option<State>> {
+    let CutSite { fs, folder, .. } = place;
     // A killed process may have left a decision, or its end, in memory only.
     fs.sync_dir(folder)?;
     if names.iter().any(|name| name == layout::SWAP) {
@@ -107,7 +107,7 @@ pub(crate) fn read(fs: &dyn Fs, path: &Path) -> io::Result<Option<Decision>> {
 }
 
 /// Removes the old segments whose names no new one takes, and the aborts of all old ones.
-fn remove_sources(place: Place<'_>, decision: &Decision) -> io::Result<()> {
+fn remove_sources(place: CutSite<'_>, decision: &Decision) -> io::Result<()> {
     let is_source =
         |base: Offset| decision.bounds.windows(2).any(|new| new[0] < base && base < new[1]);
     let is_replaced = |base| decision.bounds.windows(2).any(|new| (new[0]..new[1]).contains(&base));

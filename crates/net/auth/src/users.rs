@@ -1,4 +1,4 @@
-//! The cluster's users, and stand-ins for those that do not exist.
+//! The cluster's users, and decoys for those that do not exist.
 
 use std::fmt;
 use std::sync::Arc;
@@ -49,15 +49,15 @@ impl Accounts {
 
     pub(crate) fn find(&self, name: &str, mechanism: ScramMechanism) -> Account {
         // Made in either case, so that both take the same time.
-        let stand_in = self.stand_in(name, mechanism);
+        let decoy = self.decoy(name, mechanism);
         match self.users.credential(name, mechanism) {
             Some(credential) => Account { mechanism, credential, exists: true },
-            None => stand_in,
+            None => decoy,
         }
     }
 
     /// Its salt is the same at every attempt and on every node, as that of a real user is.
-    pub(crate) fn stand_in(&self, name: &str, mechanism: ScramMechanism) -> Account {
+    pub(crate) fn decoy(&self, name: &str, mechanism: ScramMechanism) -> Account {
         let key = self.users.salt_secret().map(|secret| hmac::Key::new(hmac::HMAC_SHA256, &secret));
         let seed = [mechanism.name(), name].join("\0");
         let salt = hmac::sign(key.as_ref().unwrap_or(&self.key), seed.as_bytes());

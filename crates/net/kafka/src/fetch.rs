@@ -17,8 +17,8 @@ use thalweg_types::{IsolationLevel, LeaderEpoch, Offset};
 
 pub use exchange::Exchange;
 pub use hurry::Hurry;
-pub use memory::{FetchMemory, Lease};
-pub use session::{PARTITION_BYTES, Session, Topic};
+pub use memory::{AnswerMemory, FetchMemory};
+pub use session::{FetchSession, PARTITION_BYTES, Topic};
 pub use sessions::{BYTES_MAX, Sessions};
 
 /// A fetch in the server's own representation: a list of partitions, and the limits that apply to all of them.

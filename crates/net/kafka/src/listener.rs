@@ -197,7 +197,7 @@ struct Accepted {
     wire: UnregisteredWire,
     peer: SocketAddr,
     number: u64,
-    place: places::Place,
+    place: places::ConnectionPermit,
 }
 
 /// Binds the address and starts the threads; returns when clients can connect.

@@ -59,7 +59,7 @@ struct Open {
 
 /// Counts one connection for as long as it lives.
 #[derive(Debug)]
-struct Place {
+struct Admission {
     open: Arc<Mutex<Open>>,
     ip: Option<IpAddr>,
     closing: watch::Receiver<bool>,
@@ -121,7 +121,7 @@ impl Gate {
     fn with_places<IO: Io>(
         self,
         incoming: Incoming<IO>,
-    ) -> impl Stream<Item = (IO, Caller, Place)> + Send {
+    ) -> impl Stream<Item = (IO, Caller, Admission)> + Send {
         futures_util::stream::unfold((self, incoming), |(gate, mut incoming)| async move {
             loop {
                 match incoming.next().await? {
@@ -147,7 +147,7 @@ impl Gate {
         })
     }
 
-    fn place(&self, ip: Option<IpAddr>) -> Option<Place> {
+    fn place(&self, ip: Option<IpAddr>) -> Option<Admission> {
         let ServerOptions { connections_max, connections_per_ip_max, room, tls, .. } =
             &self.options;
         let _memory = room.take_connection("gRPC connections", tls.is_some())?;
@@ -164,7 +164,7 @@ impl Gate {
         }
         open.total += 1;
         let (open, closing) = (Arc::clone(&self.open), self.closing.clone());
-        Some(Place { open, ip, closing, _memory, session: None, listed: None })
+        Some(Admission { open, ip, closing, _memory, session: None, listed: None })
     }
 }
 
@@ -176,7 +176,7 @@ fn after_handshakes<IO: Io, F: Future<Output = Option<Connection<IO>>> + Send + 
     ended.filter_map(|ended| std::future::ready(ended.ok().flatten())).boxed()
 }
 
-impl Drop for Place {
+impl Drop for Admission {
     fn drop(&mut self) {
         let mut open = self.open.lock();
         open.total -= 1;
@@ -202,11 +202,11 @@ pub(crate) struct Client {
     first_byte_due: Option<Pin<Box<Sleep>>>,
     /// Was read already, and is the next byte to be read again.
     peeked: Option<u8>,
-    place: Place,
+    place: Admission,
 }
 
 impl<IO: Io> Connection<IO> {
-    fn new(io: IO, caller: Caller, place: Place) -> Self {
+    fn new(io: IO, caller: Caller, place: Admission) -> Self {
         let mut closing = place.closing.clone();
         let stranger = place.session.clone().filter(|session| session.is_stranger());
         let closing = Box::pin(async move {

@@ -23,7 +23,7 @@ mod stall;
 
 pub use budget::{Budget, Figures, Share};
 pub(crate) use outlet::Chunk;
-pub use outlet::{Lease, Outlet};
+pub use outlet::{MessageMemory, Outlet};
 pub use stall::Stall;
 
 #[cfg(test)]

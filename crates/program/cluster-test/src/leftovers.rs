@@ -16,7 +16,6 @@ use crate::log::{Log, timed};
 use crate::names::{Names, PREFIX, Part};
 use crate::run::Run;
 use crate::step::{BROKER, Fault, GATEWAY, Problem};
-use crate::survey::{REGISTRY, TRANSACTIONS};
 
 /// Longer than a failover, or the restart of an edge.
 const SILENCE_MS_MIN: i64 = 30_000;
@@ -62,10 +61,7 @@ async fn remove_killed(run: &Run<'_>, others: BTreeMap<Names, Remains>) -> Resul
     let mut removed_count = 0;
     for (names, mut remains, heard_ms) in silent {
         if last_ms(&names).await? <= heard_ms {
-            if run.cluster.has(TRANSACTIONS) {
-                remains.transactional_ids =
-                    vec![names.of(Part::Committed), names.of(Part::Aborted)];
-            }
+            remains.transactional_ids = vec![names.of(Part::Committed), names.of(Part::Aborted)];
             cleanup::remove(run, &remains).await?;
             removed_count += 1;
         }
@@ -110,10 +106,8 @@ async fn other_runs(run: &Run<'_>) -> Result<BTreeMap<Names, Remains>, Fault> {
         note(page.groups.into_iter().map(|it| it.group_id).collect(), |it| &mut it.groups);
         next = Some(page.next_page_token).filter(|token| !token.is_empty());
     }
-    if run.cluster.has(REGISTRY) {
-        let request = ListSubjectsRequest { prefix: PREFIX.to_owned(), include_deleted: true };
-        let subjects = run.gateway.registry().list_subjects(request).await?.into_inner().subjects;
-        note(subjects.into_iter().map(|it| it.name).collect(), |it| &mut it.subjects);
-    }
+    let request = ListSubjectsRequest { prefix: PREFIX.to_owned(), include_deleted: true };
+    let subjects = run.gateway.registry().list_subjects(request).await?.into_inner().subjects;
+    note(subjects.into_iter().map(|it| it.name).collect(), |it| &mut it.subjects);
     Ok(others)
 }

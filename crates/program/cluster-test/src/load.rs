@@ -3,7 +3,7 @@
 //! Half of the partitions are written by gRPC, and half by Kafka's protocol. A consumer follows each partition by the other protocol.
 //! At the end a new reader gets every record again by the writer's protocol, and the checker compares all three accounts.
 //!
-//! Three further checks use the same records, where `scope` allows them: `request_ids`, a `group`, and that group in an added partition.
+//! Three further checks use the same records: `request_ids`, a `group`, and that group in an added partition.
 
 mod followers;
 mod group;
@@ -11,7 +11,6 @@ mod growth;
 mod ledger;
 mod plan;
 mod request_ids;
-mod scope;
 mod watch;
 mod writers;
 
@@ -21,9 +20,11 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use thalweg_checker::history::Clock;
 use thalweg_notation::amounts::counted;
+use thalweg_types::access::Operation;
 
 use crate::log::{Log, Timed, timed};
 use crate::names::Part;
+use crate::permissions;
 use crate::records::{Protocol, read};
 use crate::report::{Event, LoadReport, Violations, millis};
 use crate::run::Run;
@@ -34,7 +35,6 @@ use ledger::Ledger;
 pub use plan::Load;
 use plan::Plan;
 use request_ids::RequestIds;
-use scope::Scope;
 use writers::Writers;
 
 /// One partition of the load.
@@ -49,7 +49,8 @@ struct Clients<'a> {
     plan: &'a Plan,
     /// With the one that is to be added.
     partitions: &'a [Partition],
-    scope: Scope,
+    /// An error is the result of the check in an added partition.
+    may_grow: Result<(), Problem>,
     request_ids: RequestIds,
     group: Group<'a>,
 }
@@ -78,8 +79,8 @@ async fn run_and_judge(
     log: &Log<'_>,
     further_checks: &mut Vec<Timed<String>>,
 ) -> Result<(), Problem> {
-    let scope = Scope::find(run).await;
-    let plan = Plan::new(load, run.cluster.brokers().len(), scope.added_partition.is_ok());
+    let may_grow = permissions::require(run, Operation::Alter, Part::Load).await;
+    let plan = Plan::new(load, run.cluster.brokers().len(), may_grow.is_ok());
     topics::create(run, vec![topics::new(run, Part::Load, plan.initial_count)]).await?;
     let writers = [Protocol::Grpc, Protocol::Kafka].into_iter().cycle();
     let partitions = (0..).zip(writers).take(plan.partition_count).map(|(index, writer)| {
@@ -92,10 +93,10 @@ async fn run_and_judge(
     let outcome = {
         let (request_ids, group) = (RequestIds::default(), Group::new(&partitions));
         let clients =
-            Clients { run, plan: &plan, partitions: &partitions, scope, request_ids, group };
+            Clients { run, plan: &plan, partitions: &partitions, may_grow, request_ids, group };
         tokio::select! {
             outcome = Box::pin(clients.work(stop, log)) => outcome?,
-            never = Box::pin(clients.group.keep_reading(run)), if clients.scope.features.is_ok() => never,
+            never = Box::pin(clients.group.keep_reading(run)) => never,
         }
     };
     further_checks.extend(outcome.further_checks);
@@ -112,17 +113,13 @@ async fn run_and_judge(
 impl Clients<'_> {
     /// Returns when the time is over or `stop` is interrupted, and the readers have caught up.
     async fn work(&self, stop: &Steps, log: &Log<'_>) -> Result<Outcome, Problem> {
-        let Self { run, plan, partitions, scope, request_ids, group } = self;
-        let joined = match scope.features.clone() {
-            Ok(()) => group.await_assignment(run, 0..plan.initial_count).await,
-            lacking => lacking,
-        };
-        let ids = scope.features.is_ok().then_some(request_ids);
-        let writers = Writers::open(run, stop, plan, ids).await?;
+        let Self { run, plan, partitions, may_grow, request_ids, group } = self;
+        let joined = group.await_assignment(run, 0..plan.initial_count).await;
+        let writers = Writers::open(run, stop, plan, request_ids).await?;
         let clock = writers.clock;
         let (initial, extra) = partitions.split_at(plan.initial_count);
         let grown = async {
-            scope.added_partition.clone()?;
+            may_grow.clone()?;
             watch::await_first_writes(initial).await;
             growth::add_partition(run, plan.partition_count).await
         };
@@ -157,11 +154,8 @@ impl Clients<'_> {
         grown: Result<(), Problem>,
         sender: &str,
     ) -> [Timed<String>; 3] {
-        let Self { run, plan, scope, request_ids, group, .. } = self;
-        let of_ids = async {
-            scope.features.clone()?;
-            request_ids.check(run).await
-        };
+        let Self { run, plan, request_ids, group, .. } = self;
+        let of_ids = request_ids.check(run);
         let of_group = async {
             joined.clone()?;
             let read = group.check(run, 0..plan.initial_count, sender).await?;

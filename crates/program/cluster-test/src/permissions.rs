@@ -8,7 +8,6 @@ use thalweg_types::access::ResourceType::{self, Group, Topic, TransactionalId};
 use crate::names::{PREFIX, Part};
 use crate::run::Run;
 use crate::step::{Fault, GATEWAY, Problem};
-use crate::survey::{QUEUES, TRANSACTIONS};
 use crate::topics;
 
 /// Each kind of resource, with its flag in `thalweg acl` and the operations that the run needs on it.
@@ -31,7 +30,7 @@ pub(crate) async fn check(run: &Run<'_>, has_load: bool) -> Result<String, Probl
     let ask = async || {
         let mut questions = Vec::new();
         for (resource, _, operations) in NEEDED {
-            for part in parts(run, resource, has_load) {
+            for part in parts(resource, has_load) {
                 questions.extend(operations.iter().map(|it| explain(run, *it, resource, part)));
             }
         }
@@ -72,14 +71,12 @@ async fn restricted_user(run: &Run<'_>) -> Result<Option<String>, Problem> {
 }
 
 /// The names that the run uses for this kind of resource.
-fn parts(run: &Run<'_>, resource: ResourceType, has_load: bool) -> Vec<Part> {
+fn parts(resource: ResourceType, has_load: bool) -> Vec<Part> {
     let load = has_load.then_some(Part::Load);
-    let queue = run.cluster.has(QUEUES).then_some(Part::Queue);
     match resource {
-        Topic => topics::parts(run).into_iter().chain(load).collect(),
-        Group => [Part::Group].into_iter().chain(queue).chain(load).collect(),
-        _ if run.cluster.has(TRANSACTIONS) => vec![Part::Committed, Part::Aborted],
-        _ => Vec::new(),
+        Topic => topics::PARTS.into_iter().chain(load).collect(),
+        Group => [Part::Group, Part::Queue].into_iter().chain(load).collect(),
+        _ => vec![Part::Committed, Part::Aborted],
     }
 }
 

@@ -1,7 +1,5 @@
 //! The first check: the cluster's nodes and feature versions, as the run finds them.
 
-use std::collections::BTreeMap;
-
 use thalweg_notation::amounts::counted;
 use thalweg_notation::nodes::{full_leaders, id_and_host};
 use thalweg_proto::admin::v1::{
@@ -15,10 +13,6 @@ use crate::quorum;
 use crate::run::Test;
 use crate::step::{BROKER, CONTROLLER, COORDINATOR, Fault, GATEWAY, Problem, Steps};
 
-pub(crate) const TRANSACTIONS: &str = "transaction.version";
-pub(crate) const QUEUES: &str = "share.version";
-pub(crate) const REGISTRY: &str = "registry.version";
-
 /// Enough to lose a broker and still have each record twice.
 const REPLICATION_FACTOR_MAX: usize = 3;
 
@@ -26,7 +20,6 @@ const REPLICATION_FACTOR_MAX: usize = 3;
 pub(crate) struct Survey {
     pub(crate) id: String,
     pub(crate) nodes: Vec<Node>,
-    pub(crate) feature_levels: BTreeMap<String, i32>,
     /// `None` if it could not be described.
     pub(crate) quorum: Option<DescribeQuorumResponse>,
 }
@@ -96,7 +89,7 @@ impl Survey {
             let answer = gateway.admin().describe_features(DescribeFeaturesRequest {}).await;
             answer.map_err(|status| Fault::wrong((test.explain)(status)))
         };
-        let features = steps.once(GATEWAY, "call the gateway", first).await?.into_inner().features;
+        steps.once(GATEWAY, "call the gateway", first).await?;
         let with_controller = async || match describe(gateway).await?.controller_id {
             Some(_) => Ok(()),
             None => Err(Fault::not_yet("no controller is active")),
@@ -115,7 +108,6 @@ impl Survey {
         Ok(Self {
             id: cluster.cluster_id,
             nodes: cluster.nodes,
-            feature_levels: features.into_iter().map(|it| (it.name, it.level)).collect(),
             quorum: quorum::describe(gateway, steps).await,
         })
     }
@@ -133,16 +125,6 @@ impl Survey {
     /// The replicas of a partition that the broker at this index of [`Self::brokers`] leads.
     pub(crate) fn replicas(&self, index: usize) -> Vec<i32> {
         self.brokers().into_iter().cycle().skip(index).take(self.replication_factor()).collect()
-    }
-
-    pub(crate) fn has(&self, feature: &str) -> bool {
-        self.feature_levels.get(feature).is_some_and(|level| *level > 0)
-    }
-
-    /// Skips the check if the feature is off.
-    pub(crate) fn require(&self, feature: &str) -> Result<(), Problem> {
-        let reason = || Problem::Skipped(format!("the feature version {feature} is 0"));
-        self.has(feature).then_some(()).ok_or_else(reason)
     }
 
     pub(crate) fn silent_controllers(&self) -> Vec<u64> {

@@ -9,7 +9,6 @@ use crate::checks::{brokers, transactions};
 use crate::names::Part;
 use crate::run::Run;
 use crate::step::{BROKER, CONTROLLER, Fault, Problem};
-use crate::survey::{QUEUES, REGISTRY, TRANSACTIONS};
 
 /// With the cluster's defaults instead, records could expire during a run, or be left in the bucket after it.
 const CONFIGS: [(&str, &str); 5] = [
@@ -21,21 +20,19 @@ const CONFIGS: [(&str, &str); 5] = [
     ("retention.ms", "172800000"),
 ];
 
-/// Keeps a topic where it was placed. Releases up to 0.4.0 refuse this config.
+/// Keeps a topic where it was placed.
 const BALANCE_CONFIG: &str = "thalweg.balance";
 
-/// The topics of the checks that apply to this cluster.
-pub(crate) fn parts(run: &Run<'_>) -> Vec<Part> {
-    let optional = [
-        (Part::Committed, TRANSACTIONS),
-        (Part::Aborted, TRANSACTIONS),
-        (Part::Queue, QUEUES),
-        (Part::Schema, REGISTRY),
-    ];
-    let optional = optional.into_iter().filter(|(_, feature)| run.cluster.has(feature));
-    let always = [Part::Heartbeat, Part::Brokers, Part::Group];
-    always.into_iter().chain(optional.map(|(part, _)| part)).collect()
-}
+/// The topics of the checks.
+pub(crate) const PARTS: [Part; 7] = [
+    Part::Heartbeat,
+    Part::Brokers,
+    Part::Group,
+    Part::Committed,
+    Part::Aborted,
+    Part::Queue,
+    Part::Schema,
+];
 
 pub(crate) async fn create_for_checks(run: &Run<'_>) -> Result<(), Problem> {
     let topic = |part| match part {
@@ -57,7 +54,7 @@ pub(crate) async fn create_for_checks(run: &Run<'_>) -> Result<(), Problem> {
         }
         _ => new(run, part, 1),
     };
-    create(run, parts(run).into_iter().map(topic).collect()).await
+    create(run, PARTS.map(topic).into()).await
 }
 
 /// A topic whose replicas the controller places.
@@ -72,7 +69,7 @@ pub(crate) fn new(run: &Run<'_>, part: Part, partition_count: usize) -> NewTopic
 }
 
 /// Returns when every partition has a leader.
-pub(crate) async fn create(run: &Run<'_>, mut topics: Vec<NewTopic>) -> Result<(), Problem> {
+pub(crate) async fn create(run: &Run<'_>, topics: Vec<NewTopic>) -> Result<(), Problem> {
     let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
     run.remains.borrow_mut().topics.extend(names.clone());
     let create = async || {
@@ -81,9 +78,6 @@ pub(crate) async fn create(run: &Run<'_>, mut topics: Vec<NewTopic>) -> Result<(
         created.into_iter().try_for_each(|topic| match Fault::check(topic.error) {
             // An earlier attempt has created it.
             Err(fault) if fault.is(ErrorCode::TopicAlreadyExists) => Ok(()),
-            Err(fault) if fault.is(ErrorCode::InvalidConfig) && unpin(&mut topics) => {
-                Err(Fault::not_yet(format!("{BALANCE_CONFIG} is refused")))
-            }
             other => other,
         })
     };
@@ -95,11 +89,6 @@ pub(crate) async fn create(run: &Run<'_>, mut topics: Vec<NewTopic>) -> Result<(
         None => Ok(()),
     };
     run.steps.retried(BROKER, "find a leader for each partition", led).await
-}
-
-/// Returns whether a topic had the config.
-fn unpin(topics: &mut [NewTopic]) -> bool {
-    topics.iter_mut().any(|topic| topic.configs.remove(BALANCE_CONFIG).is_some())
 }
 
 /// The partitions of these topics, in order.

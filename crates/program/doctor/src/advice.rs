@@ -16,9 +16,6 @@ pub fn for_compaction(state: CompactionState, topic: &str) -> Option<String> {
         CompactionState::Disabled => "set the broker config log.cleaner.threads to 1 or more, and \
                                       leave the setting broker.cleaner.enable on"
             .to_owned(),
-        CompactionState::NeedsFeatureLevel => {
-            "once every node is upgraded, run `thalweg cluster features --latest`".to_owned()
-        }
         CompactionState::Damaged => format!("run `thalweg topic scrub {topic}`"),
         CompactionState::DiskFull => {
             "free disk space on the broker: compaction needs room for one more segment".to_owned()

@@ -33,7 +33,6 @@ impl Coverage {
         let has_no_records = match view {
             _ if !tiered.is_empty() => false,
             Some(View::Whole) => !untiered.is_empty(),
-            Some(View::Unknown) if untiered.is_empty() => false,
             // A hidden topic may be tiered. The gateway asks the brokers about the bucket only if one is.
             _ => (admin.describe_bucket(DescribeBucketRequest::default()).await)
                 .is_ok_and(|it| it.get_ref().brokers.is_empty()),

@@ -1,7 +1,6 @@
 //! Gathers the state of a running cluster through a gateway.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use thalweg_proto::admin::v1 as proto;
@@ -53,7 +52,7 @@ pub struct Facts {
     pub bucket: Result<proto::DescribeBucketResponse, String>,
     /// Empty until the cluster can have mirror topics.
     pub mirrors: Result<DescribeMirrorsResponse, String>,
-    /// `None`: no controller is active, or the cluster is of release 0.4.0 or earlier.
+    /// `None`: no controller is active.
     pub balance: Option<Result<proto::DescribeBalanceResponse, String>>,
     /// Reassignments that were in progress in both samples.
     pub moves: Vec<Watched>,
@@ -110,9 +109,9 @@ pub async fn gather(
     let has_controller = quorum.as_ref().is_ok_and(|it| it.leader_id.is_some());
     let balance = async { if has_controller { balance(admin).await } else { None } };
     let (balance, mirrors, outages) =
-        tokio::join!(balance, mirrors(mirror, &features), outages(security, storage.now_ms));
-    let bucket = bucket(admin, &features).await;
-    let (topics, view) = topics_with_moves(admin).await?;
+        tokio::join!(balance, mirrors(mirror), outages(security, storage.now_ms));
+    let bucket = bucket(admin).await;
+    let (topics, view) = topics(admin).await?;
     Ok(Facts {
         moves: moves.collect(),
         balance,
@@ -121,7 +120,7 @@ pub async fn gather(
         outages,
         cluster,
         topics,
-        view: view.settled(security).await,
+        view,
         acls: acls(security).await,
         quorum,
         features,
@@ -172,7 +171,6 @@ async fn balance(
     let call = admin.describe_balance(proto::DescribeBalanceRequest { advise: true });
     match tokio::time::timeout(CONTROLLER_WAIT_MAX, call).await {
         Ok(Ok(described)) => Some(Ok(described.into_inner())),
-        Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => None,
         Ok(Err(status)) => Some(Err(thalweg_rpc::Error::from(status).message)),
         Err(_) => Some(Err(SILENT_CONTROLLER.to_owned())),
     }
@@ -184,18 +182,13 @@ async fn blocking(
     let request = proto::ListBlockingTransactionsRequest::default();
     match admin.list_blocking_transactions(request).await {
         Ok(listed) => Some(Ok(listed.into_inner())),
-        Err(status) if status.code() == tonic::Code::Unimplemented => None,
         Err(status) => Some(Err(thalweg_rpc::Error::from(status).message)),
     }
 }
 
 async fn bucket(
     admin: &mut AdminClient<impl Transport>,
-    features: &[proto::FeatureDescription],
 ) -> Result<proto::DescribeBucketResponse, String> {
-    if !is_enabled(features, "archive.version") {
-        return Ok(proto::DescribeBucketResponse::default());
-    }
     match admin.describe_bucket(proto::DescribeBucketRequest {}).await {
         Ok(described) => Ok(described.into_inner()),
         Err(status) => Err(thalweg_rpc::Error::from(status).message),
@@ -204,11 +197,7 @@ async fn bucket(
 
 async fn mirrors(
     mirror: &mut MirrorClient<impl Transport>,
-    features: &[proto::FeatureDescription],
 ) -> Result<DescribeMirrorsResponse, String> {
-    if !is_enabled(features, "mirror.version") {
-        return Ok(DescribeMirrorsResponse::default());
-    }
     let call = mirror.describe_mirrors(DescribeMirrorsRequest {});
     match tokio::time::timeout(CONTROLLER_WAIT_MAX, call).await.or(Err(SILENT_CONTROLLER))? {
         Ok(described) => Ok(described.into_inner()),
@@ -245,13 +234,8 @@ async fn acls(security: &mut SecurityClient<impl Transport>) -> Option<Result<Mo
     };
     match asked.await {
         Ok(mode) => mode.map(Ok),
-        Err(status) if status.code() == tonic::Code::Unimplemented => None,
         Err(status) => Some(Err(thalweg_rpc::Error::from(status).message)),
     }
-}
-
-fn is_enabled(features: &[proto::FeatureDescription], name: &str) -> bool {
-    features.iter().any(|it| it.name == name && it.level > 0)
 }
 
 /// The current size of the replicas that a reassignment adds.
@@ -263,33 +247,6 @@ fn added_bytes(
     let sizes = adding.flat_map(|broker| &broker.replicas);
     let sizes = sizes.filter(|size| size.partition == ongoing.partition);
     sizes.map(|size| size.size_bytes).reduce(u64::saturating_add)
-}
-
-/// A gateway of release 0.5.0 or earlier describes a move's copy like a replica that is out of sync. Its list of moves tells the two apart.
-async fn topics_with_moves(
-    admin: &mut AdminClient<impl Transport>,
-) -> Result<(Vec<proto::TopicDescription>, View), Status> {
-    let (mut topics, view) = topics(admin).await?;
-    if topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.missing_count() > 0) {
-        add_moves(&mut topics, moves(admin).await?);
-    }
-    Ok((topics, view))
-}
-
-fn add_moves(topics: &mut [proto::TopicDescription], moves: Vec<proto::OngoingReassignment>) {
-    let named = |mut one: proto::OngoingReassignment| {
-        one.partition.take().map(|name| ((name.topic, name.partition), one))
-    };
-    let mut moves: BTreeMap<_, _> = moves.into_iter().filter_map(named).collect();
-    for topic in topics {
-        for one in &mut topic.partitions {
-            let ongoing = moves.remove(&(topic.name.clone(), one.partition));
-            // With other replicas, it is a move that began after the description.
-            if let Some(ongoing) = ongoing.filter(|it| it.replicas == one.replicas) {
-                (one.adding_replicas, one.removing_replicas) = (ongoing.adding, ongoing.removing);
-            }
-        }
-    }
 }
 
 /// Every topic that the caller may describe, with its partitions.

@@ -2,7 +2,6 @@
 
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
-use thalweg_proto::security::v1::security_client::SecurityClient;
 use thalweg_proto::stubs::Transport;
 use tokio::time::timeout;
 
@@ -27,12 +26,8 @@ pub struct Risks {
 
 impl Risks {
     /// Never fails, because whoever may add partitions need not be allowed to look at groups.
-    pub async fn of(
-        admin: &mut AdminClient<impl Transport>,
-        security: &mut SecurityClient<impl Transport>,
-        topic: &str,
-    ) -> Self {
-        let Readers { groups, is_complete } = Readers::of(admin, security, topic).await;
+    pub async fn of(admin: &mut AdminClient<impl Transport>, topic: &str) -> Self {
+        let Readers { groups, is_complete } = Readers::of(admin, topic).await;
         let of_type = |wanted| -> Vec<_> {
             groups.iter().filter(|it| it.r#type() == wanted).map(|it| it.group_id.clone()).collect()
         };

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
-use thalweg_proto::security::v1::security_client::SecurityClient;
 use thalweg_proto::stubs::Transport;
 use tonic::Status;
 
@@ -28,16 +27,10 @@ pub struct Readers {
 
 impl Readers {
     /// Never fails, because a caller who may change a topic need not be allowed to look at groups.
-    pub async fn of(
-        admin: &mut AdminClient<impl Transport>,
-        security: &mut SecurityClient<impl Transport>,
-        topic: &str,
-    ) -> Self {
+    pub async fn of(admin: &mut AdminClient<impl Transport>, topic: &str) -> Self {
         let mut readers = Self { groups: Vec::new(), is_complete: true };
-        let search =
-            async { Some(readers.search(admin, topic).await.ok()?.settled(security).await) };
-        let searched = tokio::time::timeout(SEARCH_TIME_MAX, search).await;
-        readers.is_complete &= searched == Ok(Some(View::Whole));
+        let searched = tokio::time::timeout(SEARCH_TIME_MAX, readers.search(admin, topic)).await;
+        readers.is_complete &= matches!(searched, Ok(Ok(View::Whole)));
         readers
     }
 

@@ -12,24 +12,17 @@ const ADMIN_ROLE: &str = "admin";
 pub enum View {
     #[default]
     Whole,
-    /// The gateway is of release 0.5.0 or earlier, and does not say.
-    Unknown,
     Filtered,
 }
 
 impl View {
     /// From the field `filtered` of a response.
     pub fn of(filtered: Option<bool>) -> Self {
-        match filtered {
-            Some(false) => Self::Whole,
-            None => Self::Unknown,
-            Some(true) => Self::Filtered,
-        }
+        if filtered == Some(false) { Self::Whole } else { Self::Filtered }
     }
 
-    /// As that field.
-    pub fn filtered(self) -> Option<bool> {
-        (self != Self::Unknown).then_some(self == Self::Filtered)
+    pub fn is_filtered(self) -> bool {
+        self == Self::Filtered
     }
 
     /// Adds another response.
@@ -37,29 +30,14 @@ impl View {
         *self = Self::of(filtered).max(*self);
     }
 
-    /// Even an old gateway hides nothing from a caller whom no ACL limits.
-    pub async fn settled(self, security: &mut SecurityClient<impl Transport>) -> Self {
-        if self == Self::Unknown && is_unlimited(security).await { Self::Whole } else { self }
-    }
-
     /// Says which `things` were not seen, if any.
     pub fn gap(self, things: &str) -> Option<String> {
-        match self {
-            Self::Whole => None,
-            Self::Unknown => Some(format!(
-                "your permissions may hide some {things}, and a gateway of release 0.5.0 or \
-                 earlier does not say so"
-            )),
-            Self::Filtered => Some(format!("your permissions hide some {things}")),
-        }
+        self.is_filtered().then(|| format!("your permissions hide some {things}"))
     }
 }
 
 /// Whether the caller is known to be allowed everything.
 pub async fn is_unlimited(security: &mut SecurityClient<impl Transport>) -> bool {
-    match security.who_am_i(WhoAmIRequest {}).await.map(tonic::Response::into_inner) {
-        Ok(me) => me.mode() != Mode::On || me.roles.iter().any(|role| role == ADMIN_ROLE),
-        // A release without this call has no ACLs.
-        Err(status) => status.code() == tonic::Code::Unimplemented,
-    }
+    let me = security.who_am_i(WhoAmIRequest {}).await.map(tonic::Response::into_inner);
+    me.is_ok_and(|me| me.mode() != Mode::On || me.roles.iter().any(|role| role == ADMIN_ROLE))
 }

@@ -49,7 +49,7 @@ pub(crate) struct Limits {
 }
 
 /// A permit that is held until the response is sent, so a client that stops reading cannot tie up more and more memory.
-pub(crate) struct Place {
+pub(crate) struct RequestPermit {
     _permit: OwnedSemaphorePermit,
     pub(crate) outlet: Outlet,
 }
@@ -83,13 +83,13 @@ impl Limits {
         }
     }
 
-    pub(crate) fn admit(&self, is_stream: bool, outlet: Outlet) -> Result<Place, Problem> {
+    pub(crate) fn admit(&self, is_stream: bool, outlet: Outlet) -> Result<RequestPermit, Problem> {
         let (places, what) =
             if is_stream { (&self.streams, "event streams") } else { (&self.requests, "requests") };
         let permit = Arc::clone(places).try_acquire_owned().map_err(|_| {
             busy(&format!("it has {} {what} (gateway.http.requests_max)", self.places_max))
         })?;
-        Ok(Place { _permit: permit, outlet })
+        Ok(RequestPermit { _permit: permit, outlet })
     }
 
     /// The whole body, unpacked. It counts against the budget as long as any of it is kept.
@@ -224,7 +224,7 @@ fn busy(cause: &str) -> Problem {
     Error::new(ErrorCode::ThrottlingQuotaExceeded, message).not_applied().into()
 }
 
-impl Place {
+impl RequestPermit {
     pub(crate) fn respond(self, media_type: &'static str, bytes: Vec<u8>) -> Response {
         let length = [(header::CONTENT_LENGTH, bytes.len())];
         ([(header::CONTENT_TYPE, media_type)], length, sending::whole(self, bytes)).into_response()

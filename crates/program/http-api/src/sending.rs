@@ -12,12 +12,12 @@ use futures_util::{Stream, StreamExt as _};
 use thalweg_rpc::unsent::Stall;
 use tokio::sync::oneshot;
 
-use crate::limits::{Holding, Place};
+use crate::limits::{Holding, RequestPermit};
 
 const CHUNK_BYTES: usize = 32 << 10;
 
 struct Sending {
-    place: Place,
+    place: RequestPermit,
     pieces: BoxStream<'static, Vec<u8>>,
     rest: Bytes,
     /// Is closed when the last chunk has been written. With that chunk's size.
@@ -26,7 +26,7 @@ struct Sending {
 }
 
 /// The body of a response that is made whole.
-pub(crate) fn whole(place: Place, bytes: Vec<u8>) -> Body {
+pub(crate) fn whole(place: RequestPermit, bytes: Vec<u8>) -> Body {
     place.outlet.hold(bytes.len());
     if bytes.len() <= CHUNK_BYTES {
         return Bytes::from_owner(Holding { bytes, _held: place }).into();
@@ -35,7 +35,10 @@ pub(crate) fn whole(place: Place, bytes: Vec<u8>) -> Body {
 }
 
 /// The next piece is asked for only when the last one has been written.
-pub(crate) fn pieces(place: Place, pieces: impl Stream<Item = Vec<u8>> + Send + 'static) -> Body {
+pub(crate) fn pieces(
+    place: RequestPermit,
+    pieces: impl Stream<Item = Vec<u8>> + Send + 'static,
+) -> Body {
     let (pieces, rest, stall) = (pieces.boxed(), Bytes::new(), Stall::default());
     let sending = Sending { place, pieces, rest, written: None, stall };
     Body::from_stream(stream::try_unfold(sending, async |mut sending| {

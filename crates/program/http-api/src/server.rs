@@ -17,7 +17,7 @@ use tonic::Status;
 use crate::admission::{self, cors};
 use crate::gateway::Gateway;
 use crate::heed::Heed;
-use crate::limits::Place;
+use crate::limits::RequestPermit;
 use crate::media::ContentType;
 use crate::problem::Problem;
 use crate::records::{follow, read, rest_proxy, write};
@@ -36,7 +36,7 @@ pub(crate) struct Call<'a> {
     pub(crate) head: &'a Head,
     pub(crate) heed: &'a Heed<'a>,
     pub(crate) gateway: Gateway,
-    pub(crate) place: Place,
+    pub(crate) place: RequestPermit,
 }
 
 pub(crate) async fn answer(

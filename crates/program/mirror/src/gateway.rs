@@ -99,12 +99,6 @@ impl<T: Transport + Clone + Sync> Gateway<T> {
         self.clock.clone()
     }
 
-    pub(crate) async fn feature_level(&self, name: &str) -> Result<i32, Error> {
-        let found =
-            self.call(self.admin().describe_features(admin::DescribeFeaturesRequest {})).await?;
-        Ok(found.features.iter().find(|it| it.name == name).map_or(0, |it| it.level))
-    }
-
     /// Of each live broker.
     pub(crate) async fn free_bytes(&self) -> Result<Vec<u64>, Error> {
         let found = self
@@ -252,12 +246,9 @@ impl<T: Transport + Clone + Sync> Target for Gateway<T> {
         let listed = self.topics().await?;
         let mirrors =
             self.call(self.mirror().describe_mirrors(proto::DescribeMirrorsRequest {})).await?;
-        // Release 0.4.0 tells no time. That of an answer is a little old, which errs on the safe side.
-        if mirrors.now_ms > 0 {
-            self.clock
-                .skew_ms
-                .store(mirrors.now_ms - self.clock.machine.now().0, Ordering::Relaxed);
-        }
+        // The time of an answer is a little old, which errs on the safe side.
+        let skew_ms = mirrors.now_ms - self.clock.machine.now().0;
+        self.clock.skew_ms.store(skew_ms, Ordering::Relaxed);
         let ordinary =
             listed.into_iter().map(|it| (it.name, it.topic_id, it.partition_count, None, false));
         let mirrored = mirrors
@@ -290,7 +281,6 @@ impl<T: Transport + Clone + Sync> Target for Gateway<T> {
         Ok(TargetView {
             topics: ordinary.chain(mirrored).map(topic).collect::<Result<_, Error>>()?,
             owners: owners.collect::<Result<_, _>>()?,
-            records_owners: mirrors.records_owners,
             is_filtered: mirrors.filtered == Some(true),
         })
     }

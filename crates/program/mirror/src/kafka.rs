@@ -31,7 +31,7 @@ use tokio::sync::OnceCell;
 
 use crate::file::MirrorFile;
 use crate::{Cluster, Commit, Error, Group, GroupOffsets, Producer, Source, SourceWrites};
-use session::Session;
+use session::SourceSession;
 use throttle::Throttle;
 
 /// For every call but a fetch. A write of the way back must end within half of its lease.
@@ -48,7 +48,7 @@ pub struct Kafka {
     client: OnceCell<Client>,
     /// The connections that are not shared, while nobody uses them.
     idle: Mutex<BTreeMap<(NodeId, Purpose), Connection>>,
-    sessions: Mutex<BTreeMap<NodeId, Session>>,
+    sessions: Mutex<BTreeMap<NodeId, SourceSession>>,
     throttle: Throttle,
     /// See [`configs::settle_tombstone_life`].
     stated_tombstone_life_ms: Option<i64>,

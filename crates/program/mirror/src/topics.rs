@@ -7,9 +7,6 @@ use thalweg_types::TopicName;
 
 use crate::{Clusters, Error, NewTopic, Report, Target, TopicReport};
 
-/// The cure for whatever needs a recorded owner.
-pub(crate) const RAISE_LEVEL: &str = "run `thalweg cluster features mirror.version=2`";
-
 /// A gateway takes no more in one call.
 const OWNERS_PER_CALL: usize = 10_000;
 
@@ -43,19 +40,7 @@ impl Changes {
         }
     }
 
-    /// Unless the cluster `records_owners`, only the states change.
-    pub(crate) async fn make(
-        mut self,
-        target: &dyn Target,
-        records_owners: bool,
-    ) -> Result<(), Error> {
-        use MirrorChange::{FollowedConfigs, KeepsHistory, SourceEnds};
-        if !records_owners {
-            self.owners.clear();
-            self.topics.retain(|it| {
-                !matches!(it.change, FollowedConfigs(_) | KeepsHistory(_) | SourceEnds(_))
-            });
-        }
+    pub(crate) async fn make(self, target: &dyn Target) -> Result<(), Error> {
         if self.topics.is_empty() && self.owners.is_empty() {
             return Ok(());
         }
@@ -64,8 +49,8 @@ impl Changes {
 }
 
 impl Clusters {
-    pub(crate) async fn make(&self, survey: &Survey, changes: Changes) -> Result<(), Error> {
-        changes.make(&*self.target, survey.records_owners).await
+    pub(crate) async fn make(&self, changes: Changes) -> Result<(), Error> {
+        changes.make(&*self.target).await
     }
 
     /// Copies ACLs, roles and quotas as the file asks, and records which the source has. Returns whether it has copied.
@@ -79,7 +64,7 @@ impl Clusters {
             )));
         }
         for owners in survey.owners.record_rules(&present).chunks(OWNERS_PER_CALL) {
-            self.make(survey, Changes::of_owners(owners.to_vec())).await?;
+            self.make(Changes::of_owners(owners.to_vec())).await?;
         }
         Ok(true)
     }
@@ -91,7 +76,7 @@ impl Clusters {
     ) -> Result<(), Error> {
         let mut changes = Changes::default();
         changes.push(topic, [change]);
-        changes.make(&*self.target, true).await
+        changes.make(&*self.target).await
     }
 
     /// Each topic's configs here and at the source.
@@ -117,9 +102,8 @@ impl Clusters {
         let plan = |(topic, read): (&&Topic, Result<_, Error>)| {
             let ((ours, theirs), mirror) = (read?, topic.mirror());
             // It followed before anything was recorded, so whatever differs now was set here.
-            let is_older = survey.records_owners
-                && !survey.owners.knows_all_groups()
-                && topic.is(|it| it.recovery_point.is_some());
+            let is_older =
+                !survey.owners.knows_all_groups() && topic.is(|it| it.recovery_point.is_some());
             let assumed = is_older.then(|| configs::follow(&theirs, &ours, None, false).followed);
             let followed = mirror.and_then(|it| it.followed_configs.as_ref()).or(assumed.as_ref());
             Ok(configs::follow(&theirs, &ours, followed, topic.is(|it| it.keeps_history)))
@@ -148,7 +132,7 @@ impl Clusters {
             };
             failures.extend(followed.await.err());
         }
-        failures.extend(self.make(survey, records).await.err());
+        failures.extend(self.make(records).await.err());
         failures
     }
 

@@ -133,7 +133,6 @@ fn balancing(loaded: &Loaded) -> Balancing {
         moves_max: is_set("controller.balance.moves_max").then_some(settings.moves_max),
         interval_ms: settings.interval_ms,
         repair_delay_ms: match settings.repair_delay_ms {
-            // The Compose files may use only the interval, which release 0.4.0 knows too.
             0 => 60 * settings.interval_ms.max(1_000),
             given => given,
         },

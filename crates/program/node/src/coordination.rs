@@ -200,7 +200,7 @@ impl CoordinatorPort for LocalCoordinator {
     ) -> BoxFuture<'a, Result<Response, Error>> {
         Box::pin(async move {
             let coordinator = self.get()?;
-            coordinator.ready(key).await?;
+            coordinator.ready(key).await;
             answer(&coordinator, client, request, version).await
         })
     }
@@ -228,7 +228,7 @@ impl CoordinatorPort for LocalCoordinator {
     ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             let coordinator = self.get()?;
-            coordinator.ready(CoordinatorKey::Transaction(id)).await?;
+            coordinator.ready(CoordinatorKey::Transaction(id)).await;
             coordinator.abort_transaction(id, seen, &client).await
         })
     }

@@ -22,13 +22,13 @@ use thalweg_share::SharePartitionManager;
 use thalweg_storage::{DirFailed, LogDir};
 use thalweg_types::{
     Acks, BrokerEpoch, CoordinatorEpoch, ErrorCode, LogIndex, NodeId, PartitionIndex, ProducerId,
-    TopicId, TopicIdPartition, TopicName,
+    TopicId, TopicIdPartition,
 };
 
 use crate::admission::Admission;
 use crate::error::{AppendError, ConditionError, FetchError, Unknown};
 use crate::fetch::{FetchCall, FetchMemory, fetch};
-use crate::hosting::{Hosted, Place};
+use crate::hosting::{BacklogTicket, Hosted};
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
 use crate::partition::{Condition, CoordinatorCondition, LineBudget, Partition, Pending};
@@ -80,7 +80,7 @@ pub enum TopicRef<'a> {
 #[derive(Debug)]
 pub struct Awaited<'a> {
     pub partition: Arc<Partition>,
-    _place: Option<Place<'a>>,
+    _place: Option<BacklogTicket<'a>>,
 }
 
 /// The local replica of a partition that exists, or why there is none.
@@ -239,11 +239,6 @@ impl Broker {
         let of_coordinator = Condition::Coordinator(condition);
         self.check_author(partition, Acks::All, Some(&of_coordinator))?;
         partition.check(&condition)
-    }
-
-    /// Nodes append to a reserved topic as ordinary producers, so clients must be refused at the listeners.
-    pub(crate) fn is_reserved_topic(&self, name: &TopicName) -> bool {
-        name.as_str().starts_with("__") && self.image().is_reserved_topic(name.as_str())
     }
 
     /// Only coordinators may write to internal topics. The check of the coordinator epoch here is the second line of defence. The first is

@@ -1,7 +1,6 @@
 //! A log's compaction status as operators see it, in commands and in metrics.
 
 use thalweg_log_core::compaction::{Backlog, Wait};
-use thalweg_metadata_core::{COMPACTION_LEVEL, THALWEG_VERSION};
 use thalweg_proto::admin::v1::{self as proto, CompactionState as State};
 use thalweg_storage::{Activity, CompactionStatus, ReadError, RewriteError};
 use thalweg_types::Timestamp;
@@ -53,10 +52,6 @@ fn explain(activity: &Activity) -> (State, String) {
             (state, reason.to_owned())
         }
         Activity::Disabled => (State::Disabled, "the cleaner is switched off".to_owned()),
-        Activity::AwaitsUpgrade => (
-            State::NeedsFeatureLevel,
-            format!("the cluster lacks feature version {THALWEG_VERSION}={COMPACTION_LEVEL}"),
-        ),
         Activity::Failed(error) => {
             let state = match error {
                 RewriteError::Read(ReadError::Corrupt { .. }) => State::Damaged,

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use thalweg_metadata_core::is_reserved_topic;
 use thalweg_storage::LogDir;
 use thalweg_types::{Offset, PartitionIndex};
 use tokio::time::{Instant, timeout_at};
@@ -31,7 +32,7 @@ pub(crate) fn find(
     index: PartitionIndex,
 ) -> Result<Arc<Partition>, DeleteRecordsError> {
     let partition = broker.partition(&TopicRef::Name(topic), index)?;
-    if broker.is_reserved_topic(&partition.name().topic) {
+    if is_reserved_topic(partition.name().topic.as_str()) {
         Err(DeleteRecordsError::InternalTopic(topic.to_owned()))
     } else if partition.read_only().is_some() {
         Err(DeleteRecordsError::Mirrored)

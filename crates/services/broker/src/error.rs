@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use thalweg_kafka_cluster::{TRANSACTIONS_OFF, TRANSACTIONS_OFF_CODE};
 use thalweg_log_core::{MirrorError, ProducerError};
 use thalweg_metadata_core::Mirror;
 use thalweg_record::BatchError;
@@ -71,8 +70,6 @@ pub enum ConditionError {
 /// A transactional batch or a marker is refused before the log sees it. Nothing was appended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TransactionError {
-    #[error("{TRANSACTIONS_OFF}")]
-    Off,
     #[error("a transactional batch needs a transactional id in its request")]
     MissingId,
     #[error("the transactional id is too long: {bytes} bytes, the limit is {bytes_max}")]
@@ -362,7 +359,6 @@ impl TransactionError {
 
     pub fn code(&self) -> ErrorCode {
         match self {
-            Self::Off => TRANSACTIONS_OFF_CODE,
             Self::MissingId => ErrorCode::InvalidTxnState,
             Self::LongId { .. } | Self::InvalidMarker(_) => ErrorCode::InvalidRequest,
             Self::WeakAcks => ErrorCode::InvalidRequiredAcks,

@@ -37,8 +37,8 @@ use crate::error::{FetchError, Unknown};
 use crate::partition::{Partition, View};
 pub use offsets::list_offset;
 pub(crate) use offsets::{list_offset_in, search_both, search_epoch_end};
+use thalweg_kafka::fetch::AnswerMemory;
 pub use thalweg_kafka::fetch::FetchMemory;
-use thalweg_kafka::fetch::Lease;
 
 /// Most concurrent disk reads of one fetch. A disk is faster with several, but more would take threads from other requests.
 const READS_MAX: usize = 8;
@@ -205,7 +205,7 @@ async fn load_all(
     memory: Option<&FetchMemory>,
     mut scan: Scan,
 ) -> Vec<Result<Fetched, FetchError>> {
-    let mut lease = Lease::default();
+    let mut lease = AnswerMemory::default();
     if let Some(memory) = memory {
         (scan, lease) = fit_into(memory, call, scan).await;
     }
@@ -244,7 +244,7 @@ async fn load_all(
 }
 
 /// Shrinks the result to what the memory budget allows, and reserves that memory before anything is read.
-async fn fit_into(memory: &FetchMemory, call: &FetchCall, mut found: Scan) -> (Scan, Lease) {
+async fn fit_into(memory: &FetchMemory, call: &FetchCall, mut found: Scan) -> (Scan, AnswerMemory) {
     let allowance = memory.allowance();
     if found.bytes > allowance {
         found = scan(call, allowance.min(call.bounds.max_bytes), None);

@@ -21,7 +21,7 @@ use thalweg_types::{
 };
 
 use crate::log_events::LogEvents;
-use crate::partition::{AppendRules, Lease, Partition, PartitionHub};
+use crate::partition::{AppendRules, Partition, PartitionHub, SharedLease};
 
 /// The append rules of test topics.
 pub(crate) const RULES: AppendRules = AppendRules {
@@ -82,7 +82,7 @@ impl Fixture {
 
     /// The broker has not heard from its controller recently, so its lease is in doubt.
     pub(crate) fn in_doubt(self) -> Self {
-        let lease = Lease::new(Duration::MAX, Duration::ZERO);
+        let lease = SharedLease::new(Duration::MAX, Duration::ZERO);
         lease.confirm(Moment(0));
         Self { hub: hub_with(lease, Arc::new(SystemClock::new())), ..self }
     }
@@ -131,12 +131,12 @@ impl Fixture {
 
 /// The hub of node 1, with a lease that never ends.
 fn hub(clock: Arc<dyn Clock>) -> Arc<PartitionHub> {
-    let lease = Lease::new(Duration::MAX, Duration::MAX);
+    let lease = SharedLease::new(Duration::MAX, Duration::MAX);
     lease.confirm(Moment(u64::MAX / 2));
     hub_with(lease, clock)
 }
 
-fn hub_with(lease: Lease, clock: Arc<dyn Clock>) -> Arc<PartitionHub> {
+fn hub_with(lease: SharedLease, clock: Arc<dyn Clock>) -> Arc<PartitionHub> {
     let dir_id = DirId(Uuid::from_bytes([1; 16]));
     let me = Identity { node: NodeId(1), broker_epoch: BrokerEpoch(0), dir_id };
     Arc::new(PartitionHub::new(

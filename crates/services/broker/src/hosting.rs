@@ -27,7 +27,7 @@ mod backlog;
 mod configs;
 mod registration;
 
-pub(crate) use backlog::{Backlog, Place};
+pub(crate) use backlog::{Backlog, BacklogTicket};
 
 /// Logs created in one step: enough to share their syncs, and few enough not to delay a change of leader for long.
 const CREATED_TOGETHER_MAX: usize = 500;
@@ -145,7 +145,7 @@ impl Reconciler {
     fn configure(&self, image: &Image) {
         self.hub.configure(image, &self.settings);
         let maintenance = MaintenanceConfig::resolve(image, self.node_id, &self.settings);
-        let cleaner = cleaner_config(image, &maintenance);
+        let cleaner = cleaner_config(&maintenance);
         *self.hub.cleaner.lock() = cleaner;
         self.log_dir.configure_cleaner(cleaner);
         self.log_dir.configure_scrubber(scrub_config(&maintenance));

@@ -118,15 +118,12 @@ impl Backend for KafkaBackend {
             }
             // Stale metadata would name this broker as the leader. Clients ask another broker only when this one closes the connection.
             Request::Metadata(_) if broker.is_left_behind() => Reply::Close,
-            _ if is_relayed(broker, &request) => self.relay.answer(broker, context, request).await,
+            _ if request.served_by().is_coordinator() => {
+                self.relay.answer(broker, context, request).await
+            }
             served_by!(not Leader) => kafka_cluster::answer(broker, context, request).await,
         }
     }
-}
-
-fn is_relayed(broker: &Broker, request: &Request) -> bool {
-    let image = broker.image();
-    image.has_stand_ins() && Relay::takes(&image, request)
 }
 
 /// A topic as the version of the request names it.

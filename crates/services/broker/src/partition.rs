@@ -57,7 +57,7 @@ use deleting::DeletionWaiters;
 pub(crate) use downstream::Downstream;
 use following::{Cut, ToLeader};
 pub(crate) use following::{PushError, ReceivedPush};
-pub(crate) use hub::{Lease, PartitionHub, Upstream};
+pub(crate) use hub::{PartitionHub, SharedLease, Upstream};
 use leading::Link;
 pub(crate) use leading::{NextPush, OutOfSyncReplica, OwnedPush};
 use lines::Lines;

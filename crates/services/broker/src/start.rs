@@ -31,7 +31,7 @@ use crate::hosting::Reconciler;
 use crate::log_events::LogEvents;
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
-use crate::partition::{Lease, LineBudget, PartitionHub};
+use crate::partition::{LineBudget, PartitionHub, SharedLease};
 use crate::producer_budget::ProducerBudget;
 use crate::replication::ReplicationService;
 use crate::schema_check::Schemas;
@@ -223,7 +223,7 @@ fn hub(
     let timing =
         Timing { lag_ms_max: u64::try_from(lag_ms).unwrap_or(u64::MAX), ..Timing::DEFAULT };
     let me = Identity { node, broker_epoch, dir_id: meta.dir_id };
-    let lease = Lease::new(options.session_timeout, options.return_timeout);
+    let lease = SharedLease::new(options.session_timeout, options.return_timeout);
     let (trace, topics) = (Arc::clone(&events.trace), metrics.topics.clone());
     PartitionHub::new(me, timing, lease, clock, trace, topics, options.tiered_storage.clone())
 }

@@ -16,7 +16,7 @@ use thalweg_controller_client::{
     Beat, BeatAnswer, ControllerClient, HeartbeatLog, Pings, Registered,
 };
 use thalweg_env::Clock;
-use thalweg_metadata_core::{CHECKPOINT_LEVEL, HealthReport, Image, NodeRole, THALWEG_VERSION};
+use thalweg_metadata_core::{HealthReport, Image, NodeRole};
 use thalweg_metadata_feed::{Change, Feed, Subscription};
 use thalweg_panics::essential;
 use thalweg_rpc::Error;
@@ -365,9 +365,6 @@ async fn follow(
         if let Some(change) = &change {
             image = Arc::clone(change.image());
             confirmations::keep_promise(&hub, change).await;
-        }
-        if image.feature_level(THALWEG_VERSION) >= CHECKPOINT_LEVEL {
-            reconciler.log_dir.let_checkpoint_grow();
         }
         let index = image.position().index;
         let (worker, image) = (Arc::clone(&reconciler), Arc::clone(&image));

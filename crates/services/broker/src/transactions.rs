@@ -17,7 +17,6 @@ mod producers;
 mod verification;
 
 use bytes::BytesMut;
-use thalweg_metadata_core::Image;
 use thalweg_routes::Transaction;
 use thalweg_types::{Acks, TopicName};
 
@@ -39,7 +38,7 @@ impl Broker {
         condition: Option<&Condition>,
         transaction: &Transaction,
     ) -> Result<Submitted, AppendError> {
-        check_transactions(&self.image(), &partition.name().topic)?;
+        check_transactions(&partition.name().topic)?;
         self.check_author(partition, acks, condition)?;
         check_request(transaction, acks)?;
         let batch = TransactionalBatch {
@@ -61,11 +60,11 @@ impl Broker {
 }
 
 /// Whether the topic may hold transactions. Coordinators keep theirs as ordinary records, so internal topics have none.
-fn check_transactions(image: &Image, topic: &TopicName) -> Result<(), AppendError> {
+fn check_transactions(topic: &TopicName) -> Result<(), AppendError> {
     if topic.is_internal() {
         return Err(AppendError::InternalTopic(topic.to_string()));
     }
-    if image.has_transactions() { Ok(()) } else { Err(TransactionError::Off.into()) }
+    Ok(())
 }
 
 fn check_request(transaction: &Transaction, acks: Acks) -> Result<(), TransactionError> {
@@ -77,19 +76,5 @@ fn check_request(transaction: &Transaction, acks: Acks) -> Result<(), Transactio
         // X8: otherwise a commit could cover records that the next leader lacks.
         _ if acks != Acks::All => Err(TransactionError::WeakAcks),
         _ => Ok(()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A follower of release 0.1.0 would stop at a transactional batch or a marker.
-    #[test]
-    fn at_level_0_no_topic_holds_transactions() {
-        let image = crate::fixture::image(&[("orders", 1)]);
-        let error = check_transactions(&image, &TopicName::new("orders").unwrap()).unwrap_err();
-        assert!(error.to_string().contains("transaction.version=0"), "{error}");
-        assert!(!error.code().is_retriable());
     }
 }

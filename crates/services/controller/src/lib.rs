@@ -39,6 +39,7 @@ mod task;
 mod time;
 mod transport;
 mod trash;
+mod upgrade;
 
 pub use balancing::{BalancerFigures, BalancerState, BalancerWatch};
 pub use force::{ForceError, Forcing};
@@ -46,3 +47,4 @@ pub use force::{ForceError, Forcing};
 pub use server::fuzzing;
 pub use service::{Controller, ControllerOptions, Handle, Standing, StandingWatch, StartError};
 pub use thalweg_raft::{Identity as VoterIdentity, Voter, identity_at as voter_identity_at};
+pub use upgrade::OlderNode;

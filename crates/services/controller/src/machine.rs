@@ -19,6 +19,7 @@ use thalweg_raft::{CorruptState, KvChange, StateMachine};
 use thalweg_types::{ControllerEpoch, LogIndex};
 
 use crate::history::History;
+use crate::upgrade::Upgrade;
 
 const POSITION_KEY: &[u8] = &[0];
 const POSITION_BYTES: usize = 16;
@@ -30,6 +31,7 @@ pub(crate) struct AppliedState {
     pub(crate) history: Arc<Mutex<History>>,
     /// The feature versions at which this controller can apply records.
     pub(crate) features: SupportedFeatures,
+    pub(crate) upgrade: Arc<Upgrade>,
 }
 
 /// Owned by the quorum.
@@ -45,7 +47,7 @@ impl MetadataMachine {
         let history = Arc::new(Mutex::new(History::default()));
         (
             Self { publisher, features: features.clone(), history: Arc::clone(&history) },
-            AppliedState { feed, history, features },
+            AppliedState { feed, history, features, upgrade: Arc::default() },
         )
     }
 }
@@ -92,7 +94,7 @@ impl StateMachine for MetadataMachine {
             })
             .collect();
         let (image, keys) = after(&self.publisher.image(), position, &records);
-        if let Err(error) = image.check_build(&self.features) {
+        if let Err(error) = image.check_readable(&self.features) {
             give_up(format_args!(
                 "the metadata log at index {index} needs another release: {error}"
             ));

@@ -269,6 +269,7 @@ impl Controller for Server {
         let broker_epoch = BrokerEpoch(request.broker_epoch);
         let (heartbeat, mut health) =
             (translate::heartbeat(&request), translate::health(&request)?);
+        self.upgrade().note_heartbeat(&self.state.feed.image(), &heartbeat);
         let (clock, heard_at) = (request.clock_ms.map(Timestamp), self.clock.moment());
         let clocks = clock.zip(self.time.clock.cluster_time());
         health.is_clock_wrong = clocks.is_some_and(|(clock, time)| clock.is_far_from(time.now));

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::TryFutureExt as _;
 use futures_util::future::BoxFuture;
 use thalweg_env::fs::Fs;
 use thalweg_env::{ClusterClock, Random, SystemClock};
@@ -30,6 +31,7 @@ use crate::task::DecisionTask;
 use crate::time::Timekeeper;
 use crate::transport::{GrpcTransport, MESSAGE_BYTES_MAX};
 use crate::trash;
+use crate::upgrade::OlderNode;
 
 /// How long a shutdown waits for the decision in progress.
 const LAST_DECISION_TIME_MAX: Duration = Duration::from_secs(2);
@@ -132,6 +134,8 @@ pub enum StartError {
     FirstUser(SecurityRefusal),
     #[error(transparent)]
     Contradicted(#[from] Contradicted),
+    #[error(transparent)]
+    OlderNode(#[from] OlderNode),
 }
 
 /// A running controller. Dropping it stops it without waiting.
@@ -139,6 +143,7 @@ pub struct Handle {
     server: Server,
     quorum: Arc<Quorum>,
     voters: Vec<Voter>,
+    session_timeout: Duration,
     stopping: watch::Sender<bool>,
     task: JoinHandle<()>,
 }
@@ -207,10 +212,14 @@ impl Controller {
         } else {
             Quorum::open(options.quorum, machine, transport.clone()).await?
         };
-        let compatible = state.feed.image().check_build(&state.features);
+        let compatible = state.feed.image().check_readable(&state.features);
         if let Err(error) = compatible {
             quorum.shutdown().await;
             return Err(StartError::Incompatible(error));
+        }
+        if is_alone {
+            // Its nodes are in this process.
+            state.upgrade.allow_raise();
         }
         let quorum = Arc::new(quorum);
         let (calls, active) = DecisionTask::new(
@@ -275,7 +284,7 @@ impl Controller {
             policy: Arc::clone(&policy),
         };
         tokio::spawn(essential("the balancer", rounds.run(stop.clone())));
-        let ControllerOptions { random, clock, dialer, .. } = options;
+        let ControllerOptions { random, clock, dialer, voters, session_timeout, .. } = options;
         let env = ServerEnv { random, clock, time, dialer, brokers, callers, balance };
         let server = Server::new(calls, quorum_of_server, state, env, policy, in_touch, stop);
         if !is_alone {
@@ -284,7 +293,7 @@ impl Controller {
                 server.replace_lost_disks(),
             ));
         }
-        Ok(Handle { server, quorum, voters: options.voters, stopping, task })
+        Ok(Handle { server, quorum, voters, session_timeout, stopping, task })
     }
 }
 
@@ -312,11 +321,20 @@ impl Handle {
         RaftServer::new(self.server.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// Waits, without a timeout, until this controller is a voter of a quorum with a known leader. Forms the quorum with the other voters if
-    /// there is none yet. The controller's services must be served meanwhile. After an error, shut the controller down.
+    /// Waits, without a timeout, until this controller is a voter of a quorum with a known leader, and the cluster is at the floor.
+    /// Forms the quorum with the other voters if there is none yet.
+    ///
+    /// The controller's services must be served meanwhile. After an error, shut the controller down.
     #[inline(never)]
     pub fn join(&self) -> BoxFuture<'_, Result<(), StartError>> {
-        Box::pin(self.form_and_await_leader())
+        Box::pin(async {
+            let upgrade = self.server.upgrade();
+            let at_floor = || upgrade.await_floor(&self.server, &self.quorum, self.session_timeout);
+            // An older voter may never elect a leader together with this one.
+            tokio::try_join!(self.form_and_await_leader(), at_floor().err_into())?;
+            // An empty disk learns of the cluster only now.
+            Ok(at_floor().await?)
+        })
     }
 
     async fn form_and_await_leader(&self) -> Result<(), StartError> {

@@ -227,6 +227,7 @@ impl DecisionTask {
         let now = *self.quorum.leadership().borrow();
         if matches!(now, Leadership::Leading { .. })
             && let Err(error) = self.become_active().await
+            && !self.state.feed.image().is_below_floor()
         {
             tracing::warn!(
                 %error,
@@ -264,6 +265,7 @@ impl DecisionTask {
             return Ok(());
         }
         self.quorum.ensure_linearizable().await?;
+        self.raise_from_below_floor().await?;
         let random = Uuid::from_random_bits(self.random.next_u128());
         let decision = self.state.feed.image().decide_begin_tenure(random, &self.policy);
         // Each record concerns one partition, so a large decision can be committed in parts.
@@ -275,6 +277,23 @@ impl DecisionTask {
         self.active_epoch = Some(epoch);
         // No node has been heard from yet, so each gets a full session timeout.
         self.sessions.take_over_again(&self.state.feed.image(), self.now());
+        Ok(())
+    }
+
+    /// Comes before every other decision, which an earlier release might not be able to read.
+    async fn raise_from_below_floor(&self) -> Result<(), CallError> {
+        let image = self.state.feed.image();
+        if !image.is_below_floor() {
+            return Ok(());
+        } else if !self.state.upgrade.may_raise() {
+            return Err(CallError::NotActive);
+        }
+        let Decision { records, response } = image.decide_raise_from_below_floor(&self.policy);
+        self.commit(&records, CommitMode::Together).await?;
+        tracing::info!("feature versions of an earlier release raised to this one's");
+        for (old, new) in response {
+            tracing::warn!(%old, %new, "topic renamed, because its name is now reserved");
+        }
         Ok(())
     }
 

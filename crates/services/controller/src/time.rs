@@ -70,7 +70,7 @@ impl Timekeeper {
     pub(crate) fn follow(&self, time: ClusterTime) {
         let now = self.clock.moment();
         self.clocks.lock().follow(time, now);
-        self.clock.follow(Some(time), now);
+        self.clock.follow(time, now);
     }
 
     /// The cluster's time. The leader of the quorum finds it anew.
@@ -82,7 +82,7 @@ impl Timekeeper {
         let (mut clocks, now) = (self.clocks.lock(), self.clock.moment());
         let grace = JumpGrace { ms, is_disk_filling: now < *self.filling_until.lock() };
         let time = clocks.agree(&voters, self.clock.machine_now(), grace, now)?;
-        self.clock.follow(Some(time), now);
+        self.clock.follow(time, now);
         Some(time)
     }
 

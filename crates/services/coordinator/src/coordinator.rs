@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use thalweg_controller_client::{ControllerClient, NewTopic, NodeSession, Standing};
-use thalweg_coordinator_runtime::Lease;
+use thalweg_coordinator_runtime::LeaseEnd;
 use thalweg_env::{Clock, Random};
 use thalweg_group_core::request::{FetchOffsets, ListGroups, TopicPartitions, TopicRef};
 use thalweg_group_core::response::ListedGroups;
@@ -90,7 +90,7 @@ impl Coordinator {
         Self::start_with(parts, Arc::new(move || session.lease_until()))
     }
 
-    pub(crate) fn start_with(parts: Parts, lease: Lease) -> Arc<Self> {
+    pub(crate) fn start_with(parts: Parts, lease: LeaseEnd) -> Arc<Self> {
         let Parts { options, feed, controller, session, brokers, clock, random } = parts;
         let brokers = Arc::new(brokers);
         let resources = Arc::new(Resources {
@@ -171,11 +171,7 @@ impl Coordinator {
     }
 
     /// For the only coordinator of a process: waits, within bounds, until it serves the key. The first time, its topic is made.
-    /// Fails only for a transactional id while transactions are off.
-    pub async fn ready(&self, key: CoordinatorKey<'_>) -> Result<(), Error> {
-        if matches!(key, CoordinatorKey::Transaction(_)) {
-            self.require_transactions()?;
-        }
+    pub async fn ready(&self, key: CoordinatorKey<'_>) {
         self.make_topic(key.topic()).await;
         let serves = || match key {
             CoordinatorKey::Group(group) => self.groups.serves(group),
@@ -189,7 +185,6 @@ impl Coordinator {
         if timeout(READY_WAIT_MAX, served).await.is_err() {
             tracing::debug!(%key, "timed out waiting for this coordinator to start serving");
         }
-        Ok(())
     }
 
     /// Creates an internal topic if it is missing. If that fails, the metadata still lacks it afterwards.

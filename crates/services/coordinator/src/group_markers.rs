@@ -45,7 +45,7 @@ fn check_author(image: &Image, given: CoordinatorEpoch, author: MarkerAuthor) ->
         let message = "an operator aborts pending offsets through their transactional id";
         return Err(Error::invalid_request(message));
     };
-    let topic = image.topic(TRANSACTIONS_TOPIC).filter(|_| image.has_transactions());
+    let topic = image.topic(TRANSACTIONS_TOPIC);
     let id = topic.map(|topic| TopicIdPartition { topic_id: topic.id, partition });
     let current = id.and_then(|id| image.coordinator_of(id)).map(|assigned| assigned.epoch);
     let (code, why) = match current.map(|current| given.cmp(&current)) {

@@ -13,8 +13,7 @@ use thalweg_metadata_core::config::{
     GroupConfig, StaticConfigs, TopicConfig, bookkeeping, reads_added_partitions, value_of_group,
 };
 use thalweg_metadata_core::{
-    ADDED_PARTITIONS_LEVEL, Image, Record as Fact, SHARE_TOPICS_LEVEL, THALWEG_VERSION,
-    aliased_topic,
+    Image, Record as Fact, SHARE_TOPICS_LEVEL, THALWEG_VERSION, aliased_topic,
 };
 use thalweg_metadata_feed::{Change, Feed};
 use thalweg_routes::ClientRef;
@@ -287,7 +286,7 @@ impl Topics for ImageTopics<'_> {
     }
 
     fn stores_first_uses(&self) -> bool {
-        self.image.feature_level(THALWEG_VERSION) >= ADDED_PARTITIONS_LEVEL
+        true
     }
 
     fn reads_added_partitions(&self, group: &GroupId) -> bool {
@@ -303,7 +302,7 @@ impl Topics for ImageTopics<'_> {
     }
 
     fn renamed(&self) -> Option<&core::Renamed> {
-        self.image.has_tiered_storage().then(|| self.image.renamed_topics())
+        Some(self.image.renamed_topics())
     }
 
     fn aliased(&self, name: &TopicName) -> Option<TopicId> {

@@ -89,7 +89,7 @@ mod tests {
     use thalweg_kafka::messages::{
         EndTxnRequest, HeartbeatRequest, JoinGroupRequest, OffsetFetchRequest, SyncGroupRequest,
     };
-    use thalweg_metadata_core::{Image, Position, Record, TRANSACTION_VERSION};
+    use thalweg_metadata_core::Image;
     use thalweg_types::{Caller, CoordinatorKey, ErrorCode};
 
     use super::*;
@@ -129,22 +129,6 @@ mod tests {
         assert_eq!(code(&coordinator, 5, sync.into()).await, ErrorCode::RebalanceInProgress);
         assert_eq!(code(&coordinator, 4, heartbeat.into()).await, ErrorCode::None);
         assert_eq!(code(&coordinator, 8, offset_fetch()).await, loading);
-    }
-
-    #[tokio::test]
-    async fn at_level_0_no_partition_is_loaded_and_a_transactional_id_is_refused_for_good() {
-        let mut image = testing::image_with_transactions();
-        let on = testing::coordinator(image.clone());
-        let off = Record::FeatureSet { name: TRANSACTION_VERSION.to_owned(), level: 0 };
-        image.apply(Position::START, &off);
-        let off = testing::coordinator(image);
-        assert_eq!((on.transactions.count(), off.transactions.count()), (1, 0));
-
-        let end = || EndTxnRequest { transactional_id: "t".into(), ..Default::default() }.into();
-        assert_eq!(code(&on, 5, end()).await, ErrorCode::CoordinatorLoadInProgress);
-        assert_eq!(code(&off, 5, end()).await, ErrorCode::TransactionalIdAuthorizationFailed);
-        let refused = off.ready(CoordinatorKey::Transaction("t")).await.unwrap_err();
-        assert!(refused.message.contains("thalweg cluster features"), "{refused}");
     }
 
     #[tokio::test]

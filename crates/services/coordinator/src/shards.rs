@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use thalweg_controller_client::Standing;
 use thalweg_coordinator_runtime::{
-    Core, Counts, Lease, Limits, Refusal, Shell, ShellOptions, Standing as Phase,
+    Core, Counts, LeaseEnd, Limits, Refusal, Shell, ShellOptions, Standing as Phase,
 };
 use thalweg_env::{Clock, Random};
 use thalweg_metadata_core::Image;
@@ -70,7 +70,7 @@ pub(crate) struct Resources<L> {
     pub(crate) logs: Arc<L>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) random: Arc<dyn Random>,
-    pub(crate) lease: Lease,
+    pub(crate) lease: LeaseEnd,
     pub(crate) counts: Arc<Counts>,
 }
 
@@ -128,7 +128,7 @@ impl<T: Tenant, L: Logs> Shards<T, L> {
     }
 
     fn assignments(image: &Image, node: NodeId) -> impl Iterator<Item = Assignment> {
-        let topic = image.topic(T::TOPIC).filter(|_| T::is_on(image)).map(|topic| topic.id);
+        let topic = image.topic(T::TOPIC).map(|topic| topic.id);
         let own = image.coordinated_by(node).filter(move |(id, _)| Some(id.topic_id) == topic);
         own.map(|(id, epoch)| Assignment { id, epoch })
     }

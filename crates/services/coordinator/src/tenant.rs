@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use thalweg_coordinator_runtime::{Core, OrderPort};
-use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Change;
 use thalweg_types::{CoordinatorEpoch, TopicIdPartition};
 
@@ -25,11 +24,6 @@ pub(crate) trait Tenant: Send + Sync + 'static {
     type Orders: OrderPort<Self::Core>;
     /// The metrics of one partition. They survive reloads.
     type Figures: Default + Send + Sync + 'static;
-
-    /// Whether the cluster's feature versions allow its records.
-    fn is_on(_image: &Image) -> bool {
-        true
-    }
 
     /// An empty core, for one load of a partition.
     fn core(&self, assignment: Assignment, figures: Arc<Self::Figures>) -> Self::Core;

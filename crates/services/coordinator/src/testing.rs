@@ -7,7 +7,6 @@ use thalweg_controller_client::{ControllerClient, NodeSession, SessionOptions};
 use thalweg_env::{SeededRandom, SystemClock};
 use thalweg_metadata_core::{
     Image, LeaderRecovery, NodeRole, Partition, Position, Record, Registration, SupportedFeatures,
-    TRANSACTION_VERSION,
 };
 use thalweg_metadata_feed::Feed;
 use thalweg_routes::{RoutedBrokers, RoutedOptions};
@@ -76,7 +75,6 @@ pub(crate) fn image_with_transactions() -> Image {
     let state = image.partition(OFFSETS_TOPIC, partition).unwrap().clone();
     let epoch = CoordinatorEpoch(1);
     for record in [
-        Record::FeatureSet { name: TRANSACTION_VERSION.to_owned(), level: 2 },
         Record::TopicCreated { topic_id, name: TopicName::new(TRANSACTIONS_TOPIC).unwrap() },
         Record::PartitionRegistered { topic_id, partition, state },
         Record::CoordinatorAssigned { topic_id, partition, node: Some(NODE), epoch },

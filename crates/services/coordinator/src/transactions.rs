@@ -43,11 +43,6 @@ impl Tenant for TransactionTenant {
     type Orders = Orders;
     type Figures = Figures;
 
-    /// A client can create the topic before transactions are on, but nothing is stored in it until then.
-    fn is_on(image: &Image) -> bool {
-        image.has_transactions()
-    }
-
     fn core(&self, assignment: Assignment, figures: Arc<Figures>) -> Hosted {
         Hosted {
             transactions: Transactions::new(self.config.clone(), assignment.epoch),

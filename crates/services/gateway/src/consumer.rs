@@ -21,7 +21,7 @@ use thalweg_rpc::context_of;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::registry::Registry;
-use crate::room::Room;
+use crate::room::ResponseRoom;
 use crate::shared::Shared;
 use crate::streams::{self, Responses};
 use messages::WAITING_MAX;
@@ -52,7 +52,7 @@ impl proto::consumer_server::Consumer for ConsumerService {
         &self,
         request: Request<proto::FetchRequest>,
     ) -> Result<Response<Encoded<proto::FetchResponse>>, Status> {
-        let (context, room) = (context_of(&request), Room::of(&request));
+        let (context, room) = (context_of(&request), ResponseRoom::of(&request));
         let fetched = fetch::fetch(&self.0, request.into_inner(), &context, room);
         Ok(Response::new(fetched.await?))
     }
@@ -75,7 +75,7 @@ impl proto::consumer_server::Consumer for ConsumerService {
         &self,
         request: Request<proto::SearchRequest>,
     ) -> Result<Response<Encoded<proto::SearchResponse>>, Status> {
-        let (context, room) = (context_of(&request), Room::of(&request));
+        let (context, room) = (context_of(&request), ResponseRoom::of(&request));
         let found = search::search(&self.0, &self.1, request.into_inner(), &context, room);
         Ok(Response::new(Encoded::of(&found.await?)))
     }

@@ -17,29 +17,29 @@ type Front = Arc<sync::Mutex<()>>;
 pub(crate) struct IdleWorkers(Mutex<BTreeMap<Queue, (Front, usize)>>);
 
 /// One worker's access to the line of its queue.
-pub(crate) struct Line<'a> {
+pub(crate) struct WorkerLine<'a> {
     all: &'a IdleWorkers,
     queue: Queue,
     front: Front,
 }
 
 impl IdleWorkers {
-    pub(crate) fn line(&self, group: &GroupId, topics: &[TopicName]) -> Line<'_> {
+    pub(crate) fn line(&self, group: &GroupId, topics: &[TopicName]) -> WorkerLine<'_> {
         let (queue, mut lines) = ((group.clone(), topics.to_vec()), self.0.lock());
         let (front, workers) = lines.entry(queue.clone()).or_default();
         *workers += 1;
-        Line { all: self, queue, front: Arc::clone(front) }
+        WorkerLine { all: self, queue, front: Arc::clone(front) }
     }
 }
 
-impl Line<'_> {
+impl WorkerLine<'_> {
     /// Waits until this worker is the first. It stays so until the guard is dropped.
     pub(crate) async fn front(&self) -> sync::MutexGuard<'_, ()> {
         self.front.lock().await
     }
 }
 
-impl Drop for Line<'_> {
+impl Drop for WorkerLine<'_> {
     fn drop(&mut self) {
         let mut lines = self.all.0.lock();
         match lines.get_mut(&self.queue) {

@@ -162,7 +162,7 @@ impl Backend for KafkaBackend {
                 producers::describe_producers(self, request).await.into()
             }
             Request::DeleteRecords(request) => offsets::delete_records(self, request).await.into(),
-            _ if Relay::takes(&self.parts.feed.image(), &request) => {
+            _ if request.served_by().is_coordinator() => {
                 self.relay.answer(&**self, &context, request).await
             }
             served_by!(not Leader) => kafka_cluster::answer(&**self, &context, request).await,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use thalweg_access::NamedTopic;
-use thalweg_metadata_core::{Image, MIRROR_VERSION};
+use thalweg_metadata_core::Image;
 use thalweg_mirror_core::problem::topics_in;
 use thalweg_proto::mirror::v1 as proto;
 use thalweg_proto::mirror::v1::mirror_change::Change;
@@ -48,10 +48,6 @@ async fn describe(
     call: &Call,
     _: proto::DescribeMirrorsRequest,
 ) -> Result<proto::DescribeMirrorsResponse, Error> {
-    // A controller of an earlier release lacks the call, and `doctor` asks every cluster.
-    if call.image().feature_level(MIRROR_VERSION) == 0 {
-        return Ok(proto::DescribeMirrorsResponse { filtered: Some(false), ..Default::default() });
-    }
     let mut found = call.controller().describe_mirrors().await?;
     let rights = call.rights()?;
     found.filtered =

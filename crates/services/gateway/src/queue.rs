@@ -12,19 +12,18 @@ mod worker;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_kafka_cluster::SHARE_GROUPS_OFF;
 use thalweg_proto::queue::v1 as proto;
 use thalweg_proto::stubs::Encoded;
 use thalweg_rpc::{CallContext, Error, context_of};
 use thalweg_share_core::{Acknowledgements, Leaders as _, ShareCall, ShareError};
+use thalweg_types::GroupId;
 use thalweg_types::access::Operation::Read;
-use thalweg_types::{ErrorCode, GroupId};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::convert;
 use crate::groups::group_id;
-use crate::room::Room;
+use crate::room::ResponseRoom;
 use crate::shared::Shared;
 use crate::streams::{self, Responses};
 use pending_acks::PendingAcks;
@@ -47,7 +46,7 @@ impl proto::queue_server::Queue for QueueService {
         &self,
         request: Request<proto::TakeRequest>,
     ) -> Result<Response<Encoded<proto::TakeResponse>>, Status> {
-        let (context, room) = (context_of(&request), Room::of(&request));
+        let (context, room) = (context_of(&request), ResponseRoom::of(&request));
         Ok(Response::new(Encoded::of(&take(&self.0, request.into_inner(), &context, &room).await?)))
     }
 
@@ -76,7 +75,7 @@ async fn take(
     shared: &Arc<Shared>,
     request: proto::TakeRequest,
     context: &CallContext,
-    room: &Room,
+    room: &ResponseRoom,
 ) -> Result<proto::TakeResponse, Error> {
     let records_max = convert::at_most("max_records", request.max_records, RECORDS_MAX)?.max(1);
     let bytes_max = match convert::at_most("max_bytes", request.max_bytes, BYTES_MAX)? {
@@ -134,9 +133,6 @@ async fn acknowledge(
 
 fn allowed_group(shared: &Shared, context: &CallContext, id: &str) -> Result<GroupId, Error> {
     shared.require(context, Read.on_group(group_id(id)?))?;
-    if !shared.feed.with_image(|image| image.has_share_groups()) {
-        return Err(Error::new(ErrorCode::UnsupportedVersion, SHARE_GROUPS_OFF).not_applied());
-    }
     Ok(id.into())
 }
 

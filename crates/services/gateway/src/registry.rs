@@ -70,7 +70,6 @@ macro_rules! methods {
                 request: Request<proto::$request>,
             ) -> Result<Response<proto::$response>, Status> {
                 let call = Call { registry: &self.0, context: &context_of(&request) };
-                self.0.check_enabled()?;
                 $answer(call, request.into_inner()).await.map(Response::new).map_err(|it| it.0)
             })*
         }
@@ -117,13 +116,6 @@ impl Registry {
             writing: Turns::one_at_a_time(),
             threads: Turns::with_spare((processors() / 2).max(2)),
         }
-    }
-
-    fn check_enabled(&self) -> Result<(), Error> {
-        let message = "the schema registry is off in this cluster (registry.version=0): turn it on with \
-                       `thalweg cluster features registry.version=2`";
-        let off = || Error::new(ErrorCode::UnsupportedVersion, message).not_applied();
-        self.feed.is_enabled().then_some(()).ok_or_else(off)
     }
 
     /// Catches up only briefly, so that records are still decoded with the known schemas while the registry's topic is down.

@@ -12,14 +12,14 @@ use crate::throttle;
 
 /// Cheap to clone.
 #[derive(Clone, Default)]
-pub(crate) struct Room {
+pub(crate) struct ResponseRoom {
     pub(crate) outlet: Outlet,
     /// Every stream has one, because it may outlive the time without quotas.
     pub(crate) account: Option<Arc<Account>>,
     accepted: Arc<Notify>,
 }
 
-impl Room {
+impl ResponseRoom {
     pub(crate) fn of<T>(request: &Request<T>) -> Self {
         let extensions = request.extensions();
         let outlet = extensions.get::<Outlet>().cloned().unwrap_or_default();

@@ -11,8 +11,8 @@ mod users;
 use std::sync::Arc;
 
 use thalweg_login::Authenticator;
-use thalweg_metadata_core::access::{Altered, SecurityChange, SecurityFact};
-use thalweg_metadata_core::{Image, Record};
+use thalweg_metadata_core::Image;
+use thalweg_metadata_core::access::{Altered, SecurityChange};
 use thalweg_metadata_feed::rights as wire;
 use thalweg_proto::security::v1 as proto;
 use thalweg_rpc::{Error, context_of};
@@ -80,21 +80,15 @@ async fn set_authorization(
     request: proto::SetAuthorizationRequest,
 ) -> Result<proto::SetAuthorizationResponse, Error> {
     let image = call.image();
-    alter_one(call, authorization_change(&image, &request)?).await?;
+    alter_one(call, authorization_change(&request)?).await?;
     Ok(proto::SetAuthorizationResponse { previous_mode: wire::mode_of(&image) })
 }
 
-fn authorization_change(
-    image: &Image,
-    request: &proto::SetAuthorizationRequest,
-) -> Result<SecurityChange, Error> {
+fn authorization_change(request: &proto::SetAuthorizationRequest) -> Result<SecurityChange, Error> {
     let Some(is_open) = request.allow_everyone_if_no_acl_found else {
         return Ok(SecurityChange::SetMode(wire::mode(request.mode)?));
     };
     convert::ensure(request.mode == 0, "set mode or allow_everyone_if_no_acl_found, not both")?;
-    // A controller of release 0.2.0 could not read the change, and so could not say what it needs.
-    let checked = image.check_levels(&[Record::Security(SecurityFact::UnnamedOpenSet(is_open))]);
-    checked.map_err(|error| Error::new(error.code(), error.to_string()).not_applied())?;
     Ok(SecurityChange::SetUnnamedOpen(is_open))
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _};
 use thalweg_panics::Panicked;
-use thalweg_rpc::unsent::Lease;
+use thalweg_rpc::unsent::MessageMemory;
 use thalweg_rpc::{CallContext, Error, context_of};
 use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use crate::room::Room;
+use crate::room::ResponseRoom;
 use crate::shared::{Shared, stopping_error};
 
 pub(crate) const READ_PATH: &str = "/thalweg.consumer.v1.Consumer/Read";
@@ -37,7 +37,7 @@ const HEADERS_WAIT_MAX: Duration = Duration::from_millis(250);
 pub(crate) type Responses<T> = BoxStream<'static, Result<T, Status>>;
 
 /// A response, and its memory until the connection takes it over.
-pub(crate) type Leased<T> = (T, Option<Lease>);
+pub(crate) type Leased<T> = (T, Option<MessageMemory>);
 
 pub(crate) type Messages<T> = mpsc::Sender<Result<Leased<T>, Status>>;
 
@@ -45,9 +45,9 @@ pub(crate) type Messages<T> = mpsc::Sender<Result<Leased<T>, Status>>;
 /// error comes without headers before it (gRPC proposal `A6`).
 pub(crate) async fn open<Q, T: Send + 'static>(
     request: Request<Q>,
-    start: impl FnOnce(Request<Q>, CallContext, Room) -> Responses<T>,
+    start: impl FnOnce(Request<Q>, CallContext, ResponseRoom) -> Responses<T>,
 ) -> Result<Response<Responses<T>>, Status> {
-    let (context, room) = (context_of(&request), Room::of(&request));
+    let (context, room) = (context_of(&request), ResponseRoom::of(&request));
     let mut responses = start(request, context, room.clone()).peekable();
     let refusal = Pin::new(&mut responses).next_if(Result::is_err);
     tokio::select! {

@@ -10,12 +10,10 @@ pub(crate) mod abort;
 pub(crate) mod blocking;
 pub(crate) mod describe;
 
-use thalweg_kafka_cluster::{TRANSACTIONS_OFF, TRANSACTIONS_OFF_CODE};
 use thalweg_rpc::Error;
 use thalweg_types::TRANSACTIONAL_ID_BYTES_MAX;
 
 use crate::convert;
-use crate::shared::Shared;
 
 /// Validates a transactional id.
 pub(crate) fn transactional_id(id: &str) -> Result<&str, Error> {
@@ -26,12 +24,4 @@ pub(crate) fn transactional_id(id: &str) -> Result<&str, Error> {
         TRANSACTIONAL_ID_BYTES_MAX,
     )?;
     Ok(id)
-}
-
-/// Refuses while `transaction.version` is 0. Kafka's responses have no room for the reason.
-pub(crate) fn check_enabled(shared: &Shared) -> Result<(), Error> {
-    if !shared.feed.image().has_transactions() {
-        return Err(Error::new(TRANSACTIONS_OFF_CODE, TRANSACTIONS_OFF).not_applied());
-    }
-    Ok(())
 }

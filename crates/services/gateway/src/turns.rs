@@ -20,7 +20,7 @@ pub(crate) struct Turns {
     users: Mutex<HashMap<User, Weak<Semaphore>>>,
 }
 
-pub(crate) struct Turn {
+pub(crate) struct ThreadTurn {
     _permits: [Option<OwnedSemaphorePermit>; 2],
 }
 
@@ -44,9 +44,9 @@ impl Turns {
         Self { all: Arc::new(Semaphore::new(in_all)), per_user, users: Mutex::default() }
     }
 
-    pub(crate) async fn take(&self, caller: &Caller) -> Turn {
+    pub(crate) async fn take(&self, caller: &Caller) -> ThreadTurn {
         let own = self.queue_of(caller).acquire_owned().await.ok();
-        Turn { _permits: [own, Arc::clone(&self.all).acquire_owned().await.ok()] }
+        ThreadTurn { _permits: [own, Arc::clone(&self.all).acquire_owned().await.ok()] }
     }
 
     /// Runs `work` on a blocking thread, in its caller's turn. Long work must end when it is [`Abandoned`].

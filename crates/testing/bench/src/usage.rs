@@ -88,10 +88,7 @@ fn parse_cpu_seconds(stat: &str) -> Option<f64> {
 /// Resident memory of a process, without files' pages that it has mapped.
 pub(crate) fn resident_bytes(pid: u32) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let mappings = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).unwrap_or_default();
-    let all = number_after(&status, "RssAnon:")? + number_after(&status, "RssShmem:")?;
-    // Release 0.5.0, which may be the baseline, has a cache of its own in place of the page cache.
-    Some(all.saturating_sub(number_after(&mappings, "LazyFree:").unwrap_or(0)) * 1024)
+    Some((number_after(&status, "RssAnon:")? + number_after(&status, "RssShmem:")?) * 1024)
 }
 
 /// Bytes that a process has written to disks or to their page cache so far.

@@ -19,10 +19,31 @@ SUFFIX = ".tar.zst"
 SHOWN_LINES = 40
 
 
-def read(archive: Path, folder: Path, program: Path, port: int, expected: list[str]) -> list[str]:
-    """Unpacks the archive into `folder` and starts the program on it. Gives the facts, and the answers to the trials of `expected`."""
+def unpack(archive: Path, folder: Path) -> None:
     if subprocess.run(["tar", "-I", "zstd", "--no-same-owner", "-xf", archive, "-C", folder], check=False).returncode:
         raise Failure("cannot be unpacked")
+
+
+def with_stored_levels(clients: Clients, facts: list[str], expected: list[str]) -> list[str]:
+    """A cluster from below the floor must have raised all its feature versions by itself. Any other keeps them, for the way back."""
+    features = clients.thalweg_json("cluster", "features")
+    stored = [line for line in expected if line.startswith("feature ")]
+    levels = {name: int(level) for _, name, _, level in map(str.split, stored)}
+    if all(levels.get(feature["name"], 0) >= feature["level_min"] for feature in features):
+        return facts
+    require_highest_levels(clients)
+    first = next((at for at, line in enumerate(facts) if line.startswith("feature ")), 0)
+    return facts[:first] + stored + [line for line in facts[first:] if not line.startswith("feature ")]
+
+
+def require_highest_levels(clients: Clients) -> None:
+    if low := [feature["name"] for feature in clients.thalweg_json("cluster", "features") if feature["level"] < feature["level_max"]]:
+        raise Failure(f"these features are not at their highest version: {', '.join(low)}")
+
+
+def read(archive: Path, folder: Path, program: Path, port: int, expected: list[str]) -> list[str]:
+    """Unpacks the archive into `folder` and starts the program on it. Gives the facts, and the answers to the trials of `expected`."""
+    unpack(archive, folder)
 
     def questions(*kinds: str) -> list[str]:
         return [trials.question_of(line) for line in expected if trials.is_trial(line) and line.split()[0] in kinds]
@@ -35,8 +56,10 @@ def read(archive: Path, folder: Path, program: Path, port: int, expected: list[s
         state.settle(clients, expected)
         # The facts then show that the repeats added nothing.
         found += [trials.answer(clients, question) for question in questions(*trials.REPEATS)]
-        found += state.facts(clients)
+        found += with_stored_levels(clients, list(state.facts(clients)), expected)
         found += [trials.answer(clients, question) for question in questions(*trials.TRIALS.keys() - trials.REPEATS)]
+        clients.thalweg("cluster", "features", "--latest")
+        require_highest_levels(clients)
         clients.produce("orders", ["written by a later release"])
         nodes.stop_in_order()
         for question in questions("restore-cluster"):

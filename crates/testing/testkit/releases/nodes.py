@@ -74,9 +74,8 @@ class Nodes:
         if self.has_spare_broker:
             plan["broker-4"] = {"data-dir": "broker-4", "kafka-address": at(21), "internal-address": at(22), "http-address": at(23)}
         plan["coordinator"] = {"kafka-address": self.coordinator, "internal-address": at(13), "http-address": at(14)}
-        if self.is_secured:
-            # The command line needs it, for roles and the audit log.
-            plan["gateway"] = {"kafka-address": at(15), "grpc-address": self.grpc, "http-address": self.http}
+        # The command line needs it.
+        plan["gateway"] = {"kafka-address": at(15), "grpc-address": self.grpc, "http-address": self.http}
         for name, flags in plan.items():
             if not name.startswith("controller"):
                 flags["controllers"] = ",".join(CONTROLLERS.values())

@@ -1,4 +1,4 @@
-//! A cluster of an earlier release under load from both protocols, upgraded node by node as docs/guides/upgrading.md says: first to this build,
+//! A cluster of the previous release under load from both protocols, upgraded node by node as docs/guides/upgrading.md says: first to this build,
 //! then to one that supports one feature level more. The same two rounds of restarts secure it, as docs/guides/security.md says.
 //! Before the levels are raised, nodes go back to the old release and up again.
 
@@ -43,9 +43,8 @@ pub enum Extent {
 /// Which nodes go back to the old release and up again, before the levels are raised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WayBack {
-    /// A broker, and then a coordinator. None does if the release is the first.
-    TwoNodes,
-    /// Those two, and then all controllers. Whenever the controllers are of both releases, the one that is alone with its release is elected.
+    /// A broker, a coordinator, and then all controllers. Whenever the controllers are of both releases, the one that is alone with its
+    /// release is elected.
     Controllers,
     /// The whole cluster, with the same elections. In each of them a controller catches up by a snapshot of the other release.
     AllNodes,
@@ -55,10 +54,6 @@ pub enum WayBack {
 #[derive(Debug, Clone, Copy)]
 pub struct Release<'a> {
     pub program: &'a Path,
-    /// Whether it lacks level 2 of `security.version`.
-    pub lacks_security_2: bool,
-    /// Release 0.1.0, which has no level 1 and does not know the settings of security.
-    pub is_first: bool,
     pub way_back: WayBack,
 }
 
@@ -67,7 +62,7 @@ pub struct Release<'a> {
 ///
 /// # Panics
 /// If a process does not stop cleanly or come back, a replica does not catch up, a client gives up, a level rises too early,
-/// transactions work before their level or not after it, controllers of two releases form no quorum, or the cluster does not end up secured.
+/// controllers of two releases form no quorum, or the cluster does not end up secured.
 pub fn rolling_upgrade(
     cluster: &mut Cluster,
     client: Client,
@@ -86,9 +81,8 @@ pub fn rolling_upgrade(
     let (broker, coordinator) = (vec![Party::Broker(1)], vec![Party::Coordinator(1)]);
     // Each group goes back together. The number is that of the changes which a voter has missed before an election.
     let (returning, missed) = match old.way_back {
-        WayBack::TwoNodes => (vec![broker, coordinator], None),
-        WayBack::Controllers => (vec![broker, coordinator, controllers], Some(0)),
-        WayBack::AllNodes => (vec![parties.clone()], Some(elections::CHANGES_FOR_A_SNAPSHOT)),
+        WayBack::Controllers => (vec![broker, coordinator, controllers], 0),
+        WayBack::AllNodes => (vec![parties.clone()], elections::CHANGES_FOR_A_SNAPSHOT),
     };
     cluster.start_all();
     create_topic(cluster, 3);
@@ -108,7 +102,7 @@ pub fn rolling_upgrade(
         ));
         let replace = |cluster: &mut Cluster, party: Party, program: &Path| {
             come_back(cluster, party, program);
-            if let (Party::Controller(number), Some(missed)) = (party, missed) {
+            if let Party::Controller(number) = party {
                 programs.borrow_mut().insert(number, program.to_owned());
                 if let Some(lone) = alone_with_its_program(&programs.borrow()) {
                     return elections::elect(cluster, lone, missed, serve);
@@ -124,45 +118,30 @@ pub fn rolling_upgrade(
                 replace(cluster, *party, program);
             }
         };
-        upgrade(cluster, &new, old.is_first.then_some(1), Round::Migrate);
-        let needs_level_1 = ["topic", "create", "kept", "--config", "cleanup.policy="];
-        if old.is_first {
-            let refusal = run(cluster, &needs_level_1).expect_failure();
-            assert!(refusal.contains(&format!("{FEATURE}=1")), "{refusal}");
-            let refusal = transact(cluster, client).expect_failure();
-            assert!(refusal.contains("transaction.version"), "{refusal}");
-        } else {
-            for group in &returning {
-                let back = group.iter().rev().map(|party| (*party, old.program));
-                let up = group.iter().map(|party| (*party, new.as_path()));
-                for (party, program) in back.chain(up) {
-                    assert!(cluster.terminate(party).success(), "{}", cluster.log(party));
-                    replace(cluster, party, program);
-                }
+        upgrade(cluster, &new, None, Round::Migrate);
+        for group in &returning {
+            let back = group.iter().rev().map(|party| (*party, old.program));
+            let up = group.iter().map(|party| (*party, new.as_path()));
+            for (party, program) in back.chain(up) {
+                assert!(cluster.terminate(party).success(), "{}", cluster.log(party));
+                replace(cluster, party, program);
             }
         }
-        let needs_security_2 = ["acl", "mode", "--allow-everyone-if-no-acl-found", "false"];
-        if old.lacks_security_2 {
-            let refusal = run(cluster, &needs_security_2).expect_failure();
-            assert!(refusal.contains("security.version=2"), "{refusal}");
-        }
-        let level_before = level_in(&run(cluster, &["cluster", "features"]).expect_success());
+        let gated = ["config", "set", "cluster", "thalweg.acks.one=leader"];
+        let refusal = run(cluster, &gated).expect_failure();
+        assert!(refusal.contains(&format!("{FEATURE}={LEVEL}")), "{refusal}");
         finish_levels(cluster, LEVEL);
-        run(cluster, &needs_security_2).expect_success();
-        run(cluster, &needs_level_1).expect_success();
-        assert_transactions_work(cluster, client);
+        run(cluster, &gated).expect_success();
+        run(cluster, &["config", "unset", "cluster", "thalweg.acks.one"]).expect_success();
         serve(cluster);
-        // A release that has this build's levels is not shut out by them.
-        if level_before != Some(LEVEL) {
-            for party in [Party::Broker(1), Party::Coordinator(1)] {
-                // The old program may not know the settings.
-                cluster.unset(party);
-                assert_fails_to_start(cluster, party, old.program);
-                securing.configure(cluster, party, Round::Migrate);
-                come_back(cluster, party, &new);
-            }
-            serve(cluster);
+        for party in [Party::Broker(1), Party::Coordinator(1)] {
+            // The old program may not know the settings.
+            cluster.unset(party);
+            assert_fails_to_start(cluster, party, old.program);
+            securing.configure(cluster, party, Round::Migrate);
+            come_back(cluster, party, &new);
         }
+        serve(cluster);
         members.take().iter_mut().for_each(Member::leave);
         Securing::wait_until_migrated(cluster);
         if extent == Extent::ThisBuild {
@@ -212,30 +191,6 @@ fn run(cluster: &Cluster, arguments: &[&str]) -> Finished {
     finish(&mut cluster.command(arguments), b"")
 }
 
-/// Aborts one record and commits another.
-fn transact(cluster: &Cluster, client: Client) -> Finished {
-    let mut command = client.command(cluster.bootstrap(), "transact", &["upgraded", "kept"]);
-    finish(&mut command, b"send kept 0 no\nabort\nsend kept 0 yes\ncommit\n")
-}
-
-/// Nodes learn of a new level a moment after the command has returned.
-fn assert_transactions_work(cluster: &Cluster, client: Client) {
-    let mut ended = Vec::new();
-    wait_until("transactions are accepted", || {
-        let finished = transact(cluster, client);
-        assert!(
-            finished.status.success() || finished.stderr.contains("transaction.version"),
-            "{finished:?}"
-        );
-        ended = finished.stdout;
-        finished.status.success()
-    });
-    assert_eq!(ended, b"aborted\ncommitted\n");
-    // librdkafka reads committed records unless it is told otherwise.
-    let (_, first) = &client.consume(cluster.bootstrap(), "kept", 0, 0, 1)[0];
-    assert_eq!(first.value.as_deref(), Some(&b"yes"[..]));
-}
-
 fn assert_level_waits_for(cluster: &Cluster, party: Party, level: i16) {
     let refusal =
         run(cluster, &["cluster", "features", &format!("{FEATURE}={level}")]).expect_failure();
@@ -267,7 +222,6 @@ fn assert_fails_to_start(cluster: &mut Cluster, party: Party, older: &Path) {
     cluster.spawn(party);
     assert!(!cluster.wait_end(party).success());
     let log = cluster.log(party);
-    // Release 0.1.0 lacks several features, and only the first is named.
     assert!(log.contains("the cluster runs feature ") && log.contains(" at level "), "{log}");
 }
 

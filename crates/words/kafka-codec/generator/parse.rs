@@ -8,14 +8,14 @@ use crate::model::{
 pub(crate) type ParseError = String;
 
 /// A line without its comment and indentation.
-struct Line<'a> {
+struct SchemaLine<'a> {
     number: usize,
     indent: usize,
     words: Vec<&'a str>,
 }
 
 struct Parser<'a> {
-    lines: Vec<Line<'a>>,
+    lines: Vec<SchemaLine<'a>>,
     next: usize,
     structs: Vec<Struct>,
 }
@@ -58,24 +58,24 @@ pub(crate) fn parse(text: &str) -> Result<Call, ParseError> {
     }
 }
 
-fn lines(text: &str) -> Vec<Line<'_>> {
+fn lines(text: &str) -> Vec<SchemaLine<'_>> {
     let mut lines = Vec::new();
     for (position, line) in text.lines().enumerate() {
         let line = line.split('#').next().unwrap_or_default();
         let words: Vec<_> = line.split_whitespace().collect();
         if !words.is_empty() {
             let indent = line.len() - line.trim_start().len();
-            lines.push(Line { number: position + 1, indent, words });
+            lines.push(SchemaLine { number: position + 1, indent, words });
         }
     }
     lines
 }
 
 impl<'a> Parser<'a> {
-    fn take(&mut self) -> Result<Line<'a>, ParseError> {
+    fn take(&mut self) -> Result<SchemaLine<'a>, ParseError> {
         let line = self.lines.get(self.next).ok_or("0: the file ends too early")?;
         self.next += 1;
-        Ok(Line { number: line.number, indent: line.indent, words: line.words.clone() })
+        Ok(SchemaLine { number: line.number, indent: line.indent, words: line.words.clone() })
     }
 
     fn message(
@@ -131,7 +131,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    fn field(&mut self, line: &Line<'a>, outer: Versions) -> Result<Field, ParseError> {
+    fn field(&mut self, line: &SchemaLine<'a>, outer: Versions) -> Result<Field, ParseError> {
         let fail = |what: &str| format!("{}: {what}", line.number);
         let [name, kind, rest @ ..] = line.words.as_slice() else {
             return Err(fail("expected `name type`"));
@@ -164,7 +164,7 @@ impl<'a> Parser<'a> {
     fn kind(
         &mut self,
         word: &str,
-        line: &Line<'_>,
+        line: &SchemaLine<'_>,
         versions: Versions,
     ) -> Result<Kind, ParseError> {
         if let Some(inner) = word.strip_prefix('[').and_then(|word| word.strip_suffix(']')) {

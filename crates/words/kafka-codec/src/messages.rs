@@ -48,12 +48,6 @@ impl ServedBy {
 }
 
 impl Request {
-    /// Whether the call needs `share.version`.
-    pub fn is_of_share_groups(&self) -> bool {
-        matches!(self.api_key() as i16, 76..=79 | 90..=92)
-    }
-
-    /// Whether the call needs `streams.version`.
     pub fn is_of_streams_groups(&self) -> bool {
         matches!(self, Self::StreamsGroupHeartbeat(_) | Self::StreamsGroupDescribe(_))
     }

@@ -14,5 +14,5 @@ pub fn has_failed(state: CompactionState) -> bool {
 
 /// Whether no round begins until an operator allows it.
 pub fn is_off(state: CompactionState) -> bool {
-    matches!(state, CompactionState::Disabled | CompactionState::NeedsFeatureLevel)
+    state == CompactionState::Disabled
 }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::coordinator::group_id;
 use super::settings::ConsumerSettings;
-use super::shared::{Session, Source};
+use super::shared::{RunningConsumer, Source};
 use super::{Consumer, Control, GapListener, Rebalance, RebalanceListener};
 use crate::cluster::{Cluster, Tracked};
 use crate::settings::Table as _;
@@ -125,7 +125,7 @@ impl ConsumerBuilder {
         let names = wish.names()?;
         let _tracked = await_topics(&self.cluster, &names, self.settings.creates_topics).await?;
         let source = self.source(wish, names, group.clone())?;
-        let session = Session::start(self.cluster, self.settings, group, source);
+        let session = RunningConsumer::start(self.cluster, self.settings, group, source);
         Ok(Consumer {
             control: Control { shared: Arc::clone(&session) },
             session,

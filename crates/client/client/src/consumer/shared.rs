@@ -23,7 +23,7 @@ use crate::{Error, ErrorKind, Operation, Progress, Record};
 const FAREWELL: Duration = Duration::from_secs(5);
 
 /// A running consumer. Dropping it stops the task, which then leaves the group.
-pub(crate) struct Session {
+pub(crate) struct RunningConsumer {
     shared: Arc<Shared>,
     task: JoinHandle<()>,
 }
@@ -86,7 +86,7 @@ pub(crate) enum Event {
 
 // ---- Session ----
 
-impl Session {
+impl RunningConsumer {
     pub(crate) fn start(
         cluster: Cluster,
         settings: ConsumerSettings,
@@ -139,7 +139,7 @@ impl Session {
     }
 }
 
-impl Deref for Session {
+impl Deref for RunningConsumer {
     type Target = Arc<Shared>;
 
     fn deref(&self) -> &Arc<Shared> {
@@ -147,7 +147,7 @@ impl Deref for Session {
     }
 }
 
-impl Drop for Session {
+impl Drop for RunningConsumer {
     fn drop(&mut self) {
         self.shared.stop.notify_one();
     }

@@ -72,7 +72,7 @@ pub struct Claim {
 }
 
 /// A member's view of one row.
-pub(super) struct Lease {
+pub(super) struct LedgerClaim {
     group: GroupId,
     partition: TopicPartition,
     topic_id: Option<TopicId>,
@@ -91,18 +91,21 @@ pub(super) trait Books: Send + Sync {
         cluster: &'a Cluster,
         group: &'a GroupId,
         partition: &'a TopicPartition,
-        before: Option<&'a Lease>,
-    ) -> BoxFuture<'a, Result<Arc<Lease>, WorkError>>;
+        before: Option<&'a LedgerClaim>,
+    ) -> BoxFuture<'a, Result<Arc<LedgerClaim>, WorkError>>;
 
     /// Whether the row still matches the lease. If not, the record may have been applied after all.
-    fn holds<'a>(&'a self, lease: &'a Lease, offset: Offset) -> BoxFuture<'a, bool>;
+    fn holds<'a>(&'a self, lease: &'a LedgerClaim, offset: Offset) -> BoxFuture<'a, bool>;
 
     /// Moves the position past a record that has become a dead letter.
-    fn skip<'a>(&'a self, lease: &'a Lease, offset: Offset)
-    -> BoxFuture<'a, Result<(), WorkError>>;
+    fn skip<'a>(
+        &'a self,
+        lease: &'a LedgerClaim,
+        offset: Offset,
+    ) -> BoxFuture<'a, Result<(), WorkError>>;
 }
 
-impl Lease {
+impl LedgerClaim {
     pub(super) fn next(&self) -> Option<Offset> {
         self.held.lock().next
     }
@@ -147,8 +150,8 @@ impl<L: Ledger> Books for L {
         cluster: &'a Cluster,
         group: &'a GroupId,
         partition: &'a TopicPartition,
-        before: Option<&'a Lease>,
-    ) -> BoxFuture<'a, Result<Arc<Lease>, WorkError>> {
+        before: Option<&'a LedgerClaim>,
+    ) -> BoxFuture<'a, Result<Arc<LedgerClaim>, WorkError>> {
         Box::pin(async move {
             // An outdated id would reset the position that another member has reached in the new topic.
             let metadata = cluster.refresh().await?;
@@ -168,17 +171,17 @@ impl<L: Ledger> Books for L {
                 None => self.claim(group.as_str(), partition).await?,
             };
             let (group, partition) = (group.clone(), partition.clone());
-            Ok(Arc::new(Lease { group, partition, topic_id, held: Mutex::new(held) }))
+            Ok(Arc::new(LedgerClaim { group, partition, topic_id, held: Mutex::new(held) }))
         })
     }
 
-    fn holds<'a>(&'a self, lease: &'a Lease, offset: Offset) -> BoxFuture<'a, bool> {
+    fn holds<'a>(&'a self, lease: &'a LedgerClaim, offset: Offset) -> BoxFuture<'a, bool> {
         Box::pin(async move { lease.begin(self, offset).await.is_ok() })
     }
 
     fn skip<'a>(
         &'a self,
-        lease: &'a Lease,
+        lease: &'a LedgerClaim,
         offset: Offset,
     ) -> BoxFuture<'a, Result<(), WorkError>> {
         Box::pin(async move { lease.commit(self, lease.begin(self, offset).await?, offset).await })

@@ -18,12 +18,12 @@ use thalweg_types::{Moment, Offset, TopicPartition};
 use tokio::task::JoinError;
 use tokio::time::{Instant, timeout_at};
 
-use super::ledger::Lease;
+use super::ledger::LedgerClaim;
 use super::running::{DRAIN, Orders};
 use super::work::{Attempt, Plan, Verdict};
 use super::{Ack, Form};
 use crate::cluster::millis;
-use crate::consumer::shared::{Event, Session, State, sleep_until};
+use crate::consumer::shared::{Event, RunningConsumer, State, sleep_until};
 use crate::{Error, ErrorKind, Operation, Position, Progress, Record};
 use tasks::{Report, Tasks};
 
@@ -38,10 +38,10 @@ const CLAIM_PAUSE: Duration = Duration::from_secs(1);
 
 struct Member {
     plan: Arc<Plan>,
-    session: Session,
+    session: RunningConsumer,
     partitions: BTreeMap<TopicPartition, Partition>,
     /// They outlive an assignment, because a group may take a deleted topic away before it assigns its successor.
-    last_leases: BTreeMap<TopicPartition, Arc<Lease>>,
+    last_leases: BTreeMap<TopicPartition, Arc<LedgerClaim>>,
     /// The partition that got the last worker.
     turn: Option<TopicPartition>,
     last_window: u64,
@@ -58,7 +58,7 @@ struct Member {
 struct Partition {
     /// `None` until the position is known.
     window: Option<KeyOrder<Record>>,
-    lease: Option<Arc<Lease>>,
+    lease: Option<Arc<LedgerClaim>>,
     /// The window's position when its lease was given up. It is used while the ledger has no position.
     interrupted_at: Option<Offset>,
     /// With [`Order::Partition`], the ticket that a worker is running. The retry of an unacknowledged record must wait for it.
@@ -74,7 +74,7 @@ struct Revocation {
     deadline: Moment,
 }
 
-pub(super) async fn run(plan: Arc<Plan>, session: Session) {
+pub(super) async fn run(plan: Arc<Plan>, session: RunningConsumer) {
     let mut member = Member {
         progress: session.no_progress(),
         plan,
@@ -354,7 +354,7 @@ impl Member {
         }
     }
 
-    fn on_claimed(&mut self, name: &TopicPartition, lease: Arc<Lease>) {
+    fn on_claimed(&mut self, name: &TopicPartition, lease: Arc<LedgerClaim>) {
         let Some(partition) = self.partitions.get_mut(name) else { return };
         let next = lease.next().or(partition.interrupted_at);
         self.session

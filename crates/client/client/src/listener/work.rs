@@ -13,7 +13,7 @@ use thalweg_types::GroupId;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::forward::Forwarder;
-use super::ledger::{Fenced, Lease};
+use super::ledger::{Fenced, LedgerClaim};
 use super::retry::Step;
 use super::running::Board;
 use super::{Ack, Form, Retry};
@@ -63,7 +63,7 @@ pub(super) type Run<C> = for<'a> fn(&'a C, Input) -> BoxFuture<'a, Result<(), Wo
 pub(super) struct Input {
     pub(super) records: Vec<Record>,
     pub(super) acknowledgment: Option<Acknowledgment>,
-    pub(super) lease: Option<Arc<Lease>>,
+    pub(super) lease: Option<Arc<LedgerClaim>>,
 }
 
 /// Records for one worker.
@@ -71,7 +71,7 @@ pub(super) struct Attempt {
     pub(super) records: Vec<Record>,
     /// How often the first record has failed in this topic.
     pub(super) failures: u32,
-    pub(super) lease: Option<Arc<Lease>>,
+    pub(super) lease: Option<Arc<LedgerClaim>>,
 }
 
 pub(super) enum Verdict {

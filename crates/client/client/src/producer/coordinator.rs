@@ -33,7 +33,7 @@ const INIT_VERSION_MAX: i16 = 5;
 const ADD_PARTITIONS_VERSION_MAX: i16 = 3;
 
 /// The producer's identity at the coordinator, and the steps that it must still take there.
-pub(super) struct Session {
+pub(super) struct CoordinatorSession {
     pub(super) identity: Identity,
     pub(super) phase: Phase,
     /// Of the last transaction.
@@ -48,7 +48,7 @@ impl Shared {
         self.init(&mut *self.session.lock().await).await
     }
 
-    pub(super) async fn init(&self, session: &mut Session) -> Result<(), Error> {
+    pub(super) async fn init(&self, session: &mut CoordinatorSession) -> Result<(), Error> {
         let transactional_id = self.settings.transactional_id.as_deref();
         let mut request = InitProducerIdRequest {
             transactional_id: transactional_id.map(Into::into),
@@ -167,7 +167,7 @@ impl Shared {
 
     pub(super) async fn end_transaction(
         &self,
-        session: &mut Session,
+        session: &mut CoordinatorSession,
         protocol: TransactionProtocol,
         result: TransactionResult,
     ) -> Result<(), Error> {
@@ -257,7 +257,7 @@ impl Shared {
         }
     }
 
-    fn take_identity(&self, session: &mut Session, id: i64, epoch: i16) {
+    fn take_identity(&self, session: &mut CoordinatorSession, id: i64, epoch: i16) {
         session.identity = Identity { id: ProducerId(id), epoch: ProducerEpoch(epoch) };
         self.state.lock().accumulator.set_identity(session.identity);
     }
@@ -275,7 +275,7 @@ impl Shared {
     }
 }
 
-impl Default for Session {
+impl Default for CoordinatorSession {
     fn default() -> Self {
         let identity = Identity { id: ProducerId::NONE, epoch: ProducerEpoch::NONE };
         Self { identity, phase: Phase::Ready, protocol: None, begun: Instant::now() }

@@ -11,7 +11,7 @@ use thalweg_client_core::producer::{Accumulator, Memory, Rules, TopicKey};
 use thalweg_types::{TopicName, TransactionProtocol};
 use tokio::sync::Notify;
 
-use super::coordinator::Session;
+use super::coordinator::CoordinatorSession;
 use super::delivery::Ticket;
 use super::settings::ProducerSettings;
 use super::unsent::Failures;
@@ -36,7 +36,7 @@ pub(super) struct Shared {
     /// Held from the beginning of a transaction to its end.
     pub(super) turn: Arc<tokio::sync::Mutex<()>>,
     /// Held during a call to the coordinator.
-    pub(super) session: tokio::sync::Mutex<Session>,
+    pub(super) session: tokio::sync::Mutex<CoordinatorSession>,
 }
 
 pub(super) struct State {

@@ -26,7 +26,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::admit::{closed, doomed};
-use super::coordinator::Session;
+use super::coordinator::CoordinatorSession;
 use super::shared::OpenTransaction;
 use super::unsent::Failures;
 use super::{Burst, Delivery, Scope, Shared};
@@ -220,7 +220,7 @@ impl Shared {
     /// Takes the pending steps. If the coordinator refuses a commit, `refusal` gets the error.
     async fn settle(
         &self,
-        session: &mut Session,
+        session: &mut CoordinatorSession,
         refusal: &mut Option<Error>,
     ) -> Result<(), Error> {
         loop {
@@ -240,7 +240,7 @@ impl Shared {
 
     async fn commit(
         &self,
-        session: &mut Session,
+        session: &mut CoordinatorSession,
         protocol: TransactionProtocol,
         refusal: &mut Option<Error>,
     ) -> Result<Phase, Error> {
@@ -260,7 +260,7 @@ impl Shared {
 
     async fn abort(
         &self,
-        session: &mut Session,
+        session: &mut CoordinatorSession,
         protocol: TransactionProtocol,
     ) -> Result<Phase, Error> {
         self.await_answers().await;
@@ -281,7 +281,7 @@ impl Shared {
     }
 
     /// A timeout raises the epoch too, and is reported with the same codes as a successor. The answer to an abort tells them apart.
-    fn may_have_timed_out(&self, session: &Session) -> bool {
+    fn may_have_timed_out(&self, session: &CoordinatorSession) -> bool {
         session.begun.elapsed() >= self.settings.transaction_timeout
     }
 

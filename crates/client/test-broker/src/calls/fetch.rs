@@ -14,7 +14,7 @@ use super::Asked;
 use crate::state::{Log, State, TopicKey};
 
 /// The room that is left in one response.
-struct Room {
+struct FetchRoom {
     used_bytes: usize,
     bytes_max: usize,
 }
@@ -25,7 +25,7 @@ impl Asked<'_> {
         let deadline = Instant::now() + Duration::from_millis(size(request.max_wait_ms) as u64);
         let mut changes = shared.changes();
         loop {
-            let mut room = Room { used_bytes: 0, bytes_max: size(request.max_bytes) };
+            let mut room = FetchRoom { used_bytes: 0, bytes_max: size(request.max_bytes) };
             let responses = self.read(&mut shared.state(), request, &mut room);
             let has_error =
                 responses.iter().flat_map(|topic| &topic.partitions).any(|it| it.error_code != 0);
@@ -41,7 +41,7 @@ impl Asked<'_> {
         self,
         state: &mut State,
         request: &FetchRequest,
-        room: &mut Room,
+        room: &mut FetchRoom,
     ) -> Vec<FetchableTopicResponse> {
         let isolation = IsolationLevel::from_wire(request.isolation_level);
         let topics = request.topics.iter().map(|topic| {
@@ -72,7 +72,7 @@ fn read_log(
     log: &Log,
     wanted: &FetchPartition,
     isolation: IsolationLevel,
-    room: &mut Room,
+    room: &mut FetchRoom,
 ) -> Result<PartitionData, ErrorCode> {
     let (offsets, from) = (log.rules().offsets(), Offset(wanted.fetch_offset));
     if from < offsets.log_start() || from > offsets.log_end() {

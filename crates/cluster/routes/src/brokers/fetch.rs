@@ -21,7 +21,7 @@ mod resting;
 mod route;
 mod session;
 
-use thalweg_kafka::fetch::{FetchMemory, Lease};
+use thalweg_kafka::fetch::{AnswerMemory, FetchMemory};
 use thalweg_types::TopicId;
 use tokio::time::Instant;
 
@@ -33,7 +33,7 @@ pub(super) use kept::Kept;
 pub use kept::Origin;
 pub(super) use link::{Link, Way};
 pub use resting::Resting;
-pub(super) use session::Session;
+pub(super) use session::LinkSession;
 
 /// Where the records of a fetch are counted.
 #[derive(Clone, Copy)]
@@ -59,7 +59,7 @@ pub(super) async fn fetch(
     };
     let until = Instant::now() + call.bounds.max_wait;
     let mut bytes_max = memory.map_or(usize::MAX, FetchMemory::allowance);
-    let mut leased = (Lease::default(), 0);
+    let mut leased = (AnswerMemory::default(), 0);
     loop {
         call.bounds.max_bytes = call.bounds.max_bytes.min(bytes_max).max(1);
         call.bounds.min_bytes = call.bounds.min_bytes.min(call.bounds.max_bytes);

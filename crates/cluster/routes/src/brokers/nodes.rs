@@ -16,7 +16,7 @@ use tokio::runtime::{self, Handle, RuntimeFlavor};
 use tonic::transport::Channel;
 
 use super::RoutedOptions;
-use super::fetch::{Kept, Link, Session, Way};
+use super::fetch::{Kept, Link, LinkSession, Way};
 use super::pulse::Pulse;
 use crate::errors;
 
@@ -85,7 +85,7 @@ impl Nodes {
         feed: &Feed,
         image: &Image,
         id: NodeId,
-    ) -> Result<Arc<Session>, Error> {
+    ) -> Result<Arc<LinkSession>, Error> {
         let here = Handle::current();
         let is_own = here.runtime_flavor() == RuntimeFlavor::CurrentThread && self.local.is_none();
         let runtime = if is_own { &here } else { &self.runtime };

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt as _};
-use thalweg_kafka::{ApiKey, KafkaString, Reply, Request, RequestContext, Response};
+use thalweg_kafka::{KafkaString, Reply, Request, RequestContext, Response};
 use thalweg_rpc::Error;
 use thalweg_types::{CoordinatorKey, ErrorCode, NodeId};
 
@@ -16,9 +16,6 @@ use crate::port::ClientRef;
 
 /// Keys of one request that are asked for at a time.
 const ASKED_AT_ONCE: usize = 64;
-
-/// Coordinators of release 0.2.0 know no later version, which adds only an optional message.
-const DELETE_GROUPS_VERSION_MAX: i16 = 2;
 
 /// Each coordinator's response to a list request.
 pub(super) type Listings = Vec<(NodeId, Result<Response, Error>)>;
@@ -39,11 +36,7 @@ impl<'a> Forwarder<'a> {
             caller: Arc::clone(&context.caller),
             claim: None,
         };
-        let version = match context.api_key {
-            ApiKey::DeleteGroups => context.api_version.min(DELETE_GROUPS_VERSION_MAX),
-            _ => context.api_version,
-        };
-        Self { relay, version, client }
+        Self { relay, version: context.api_version, client }
     }
 
     /// Passes on a call about one group or transactional id.

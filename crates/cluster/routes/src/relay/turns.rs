@@ -11,25 +11,25 @@ use thalweg_kafka::KafkaString;
 use tokio::sync::Notify;
 
 /// Number of the connection, and the group.
-type Line = (u64, KafkaString);
+type CommitLine = (u64, KafkaString);
 
 #[derive(Debug, Default)]
 pub(super) struct Turns {
     /// The queue of waiting calls for each line. A call is notified when it reaches the front. Empty queues are removed.
-    lines: Mutex<HashMap<Line, VecDeque<Arc<Notify>>>>,
+    lines: Mutex<HashMap<CommitLine, VecDeque<Arc<Notify>>>>,
 }
 
 /// A place in a line. Dropping it leaves the line.
 #[derive(Debug)]
-pub(super) struct Place<'a> {
+pub(super) struct CommitTicket<'a> {
     turns: &'a Turns,
-    line: Line,
+    line: CommitLine,
     called: Arc<Notify>,
 }
 
 impl Turns {
     /// Takes the last place.
-    pub(super) fn join(&self, connection: u64, group: KafkaString) -> Place<'_> {
+    pub(super) fn join(&self, connection: u64, group: KafkaString) -> CommitTicket<'_> {
         let line = (connection, group);
         let called = Arc::new(Notify::new());
         let mut lines = self.lines.lock();
@@ -38,18 +38,18 @@ impl Turns {
             called.notify_one();
         }
         standing.push_back(Arc::clone(&called));
-        Place { turns: self, line, called }
+        CommitTicket { turns: self, line, called }
     }
 }
 
-impl Place<'_> {
+impl CommitTicket<'_> {
     /// Resolves once, when this call is first in its line.
     pub(super) async fn called(&self) {
         self.called.notified().await;
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for CommitTicket<'_> {
     fn drop(&mut self) {
         let mut lines = self.turns.lines.lock();
         let Some(standing) = lines.get_mut(&self.line) else { return };
@@ -69,7 +69,7 @@ mod tests {
 
     use super::*;
 
-    fn is_first(place: &Place<'_>) -> bool {
+    fn is_first(place: &CommitTicket<'_>) -> bool {
         place.called().now_or_never().is_some()
     }
 

@@ -26,7 +26,7 @@ struct Check<'a> {
     models: [&'a Model; 2],
     meter: Meter<'a>,
     new: New,
-    same: BTreeMap<(Place, Place), bool>,
+    same: BTreeMap<(ModelNode, ModelNode), bool>,
     claims: BTreeMap<Claim, bool>,
     /// The claims that count as true, oldest first. If one fails, the later ones may have relied on it.
     assumed: Vec<Claim>,
@@ -39,9 +39,9 @@ struct Check<'a> {
 }
 
 /// A node of one of the two models.
-type Place = (usize, Id);
+type ModelNode = (usize, Id);
 /// The claim that every value that is valid for all of the writer's nodes is valid for the reader's node.
-type Claim = (Vec<Place>, Place);
+type Claim = (Vec<ModelNode>, ModelNode);
 type Proof = Result<bool, Exhausted>;
 
 /// A rule of one of the two models.
@@ -78,7 +78,7 @@ pub(super) fn faults<'a>(
 
 impl<'a> Check<'a> {
     /// Only for the top, and for parts of the value at hand.
-    fn claim(&mut self, writers: Vec<Place>, reader: Place) -> Proof {
+    fn claim(&mut self, writers: Vec<ModelNode>, reader: ModelNode) -> Proof {
         self.meter.spend(1 + writers.len())?;
         if reader.1 == ANYTHING || self.any(&writers, |it, writer| it.same(*writer, reader))? {
             return Ok(true);
@@ -112,7 +112,7 @@ impl<'a> Check<'a> {
         self.claims.insert(claim, false);
     }
 
-    fn fits(&mut self, case: &Case<'a>, reader: Place) -> Proof {
+    fn fits(&mut self, case: &Case<'a>, reader: ModelNode) -> Proof {
         if self.any(&case.nodes, |it, writer| it.same(*writer, reader))? {
             return Ok(true);
         }
@@ -183,7 +183,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    fn node(&self, (side, id): Place) -> &'a Node {
+    fn node(&self, (side, id): ModelNode) -> &'a Node {
         &self.models[side].nodes[id]
     }
 
@@ -259,11 +259,11 @@ impl<'a> Check<'a> {
 }
 
 impl<'a> Placed<'a> {
-    fn child(self, at: usize) -> Place {
+    fn child(self, at: usize) -> ModelNode {
         (self.side, self.rule.children[at])
     }
 
-    fn children(self) -> impl Iterator<Item = Place> + use<'a> {
+    fn children(self) -> impl Iterator<Item = ModelNode> + use<'a> {
         self.rule.children.iter().map(move |id| (self.side, *id))
     }
 }

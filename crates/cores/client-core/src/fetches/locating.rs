@@ -16,7 +16,7 @@ use thalweg_types::{
 };
 
 use super::buffer::Buffer;
-use super::slot::Place;
+use super::slot::SlotPosition;
 use super::{Cursor, Failure, Fetches, Gap, Position, Request, Stored};
 use crate::wire::{Token, by_topic, error_code};
 
@@ -61,19 +61,23 @@ impl Fetches {
         let mut epochs = offsets.clone();
         for (partition, slot) in self.slots.iter_mut().filter(|(_, slot)| slot.may_ask(now)) {
             match (&slot.place, slot.leader.node) {
-                (Place::Seeking(Position::Committed), _) => committed.push(partition.clone()),
+                (SlotPosition::Seeking(Position::Committed), _) => {
+                    committed.push(partition.clone())
+                }
                 (_, None) => {
                     slot.not_before = now.saturating_add_ms(self.config.retry_ms);
                     self.is_metadata_stale = true;
                 }
                 (
-                    Place::Seeking(_) | Place::Searching { .. } | Place::Astray { .. },
+                    SlotPosition::Seeking(_)
+                    | SlotPosition::Searching { .. }
+                    | SlotPosition::Astray { .. },
                     Some(node),
                 ) => offsets.entry(node).or_default().push(partition.clone()),
-                (Place::Reading(_), Some(node)) if slot.needs_validation() => {
+                (SlotPosition::Reading(_), Some(node)) if slot.needs_validation() => {
                     epochs.entry(node).or_default().push(partition.clone());
                 }
-                (Place::Reading(_), Some(_)) => {}
+                (SlotPosition::Reading(_), Some(_)) => {}
             }
         }
         let mut requests = Vec::new();
@@ -99,10 +103,12 @@ impl Fetches {
         let wanted = partitions.iter().filter_map(|partition| {
             let slot = self.slots.get(partition)?;
             let position = match slot.place {
-                Place::Seeking(Position::Time(_)) => Position::Latest,
-                Place::Seeking(position) | Place::Astray { side: position, .. } => position,
-                Place::Searching { time, .. } => Position::Time(time),
-                Place::Reading(_) => return None,
+                SlotPosition::Seeking(Position::Time(_)) => Position::Latest,
+                SlotPosition::Seeking(position) | SlotPosition::Astray { side: position, .. } => {
+                    position
+                }
+                SlotPosition::Searching { time, .. } => Position::Time(time),
+                SlotPosition::Reading(_) => return None,
             };
             Some((partition, slot.leader.epoch, position))
         });
@@ -153,18 +159,20 @@ impl Fetches {
                 let partition = TopicPartition { topic: name.clone(), partition: index };
                 let Some(slot) = self.answered(&partition, token) else { continue };
                 match (error_code(found.error_code), &slot.place) {
-                    (ErrorCode::None, &Place::Seeking(Position::Time(time)))
+                    (ErrorCode::None, &SlotPosition::Seeking(Position::Time(time)))
                         if found.offset >= 0 =>
                     {
-                        slot.place = Place::Searching { time, end: Offset(found.offset) };
+                        slot.place = SlotPosition::Searching { time, end: Offset(found.offset) };
                     }
-                    (ErrorCode::None, &Place::Astray { position, side }) if found.offset >= 0 => {
+                    (ErrorCode::None, &SlotPosition::Astray { position, side })
+                        if found.offset >= 0 =>
+                    {
                         self.come_back(&partition, position, (side, Offset(found.offset)));
                     }
                     (ErrorCode::None, _) if found.offset >= 0 => {
                         self.start_at(&partition, Cursor::at(Offset(found.offset)), String::new());
                     }
-                    (ErrorCode::None, &Place::Searching { end, .. }) => {
+                    (ErrorCode::None, &SlotPosition::Searching { end, .. }) => {
                         self.start_at(&partition, Cursor::at(end), String::new());
                     }
                     (ErrorCode::None, _) => {
@@ -233,7 +241,7 @@ impl Fetches {
     /// The refusal does not say on which side of the log the position is.
     pub(super) fn go_astray(&mut self, partition: &TopicPartition, position: Offset, now: Moment) {
         match self.slots.get_mut(partition).filter(|slot| slot.reset.is_some()) {
-            Some(slot) => slot.place = Place::Astray { position, side: Position::Earliest },
+            Some(slot) => slot.place = SlotPosition::Astray { position, side: Position::Earliest },
             None => self.fail(partition, Failure::OutOfRange(position), now),
         }
     }
@@ -250,7 +258,7 @@ impl Fetches {
                 (found, Gap::Deleted { position, start: found })
             }
             Position::Earliest if slot.reset == Some(Position::Latest) => {
-                slot.place = Place::Astray { position, side: Position::Latest };
+                slot.place = SlotPosition::Astray { position, side: Position::Latest };
                 return;
             }
             // The log may have grown past the position meanwhile.
@@ -267,7 +275,7 @@ impl Fetches {
         metadata: String,
     ) {
         if let Some(slot) = self.slots.get_mut(partition) {
-            slot.place = Place::Reading(Box::new(Buffer::at(cursor)));
+            slot.place = SlotPosition::Reading(Box::new(Buffer::at(cursor)));
             self.starts.insert(partition.clone(), Stored { cursor, metadata });
         }
     }

@@ -12,7 +12,7 @@ use crate::wire::{Token, by_topic};
 const FULL: i32 = 0;
 
 #[derive(Debug, Default)]
-pub(super) struct Session {
+pub(super) struct ClientFetchSession {
     /// The last request.
     pub(super) asked: Token,
     id: i32,
@@ -27,7 +27,7 @@ pub(super) struct Wanted {
     pub(super) fetch: FetchPartition,
 }
 
-impl Session {
+impl ClientFetchSession {
     /// The session's part of a request for exactly these partitions.
     pub(super) fn request(&mut self, wanted: Vec<(TopicPartition, Wanted)>) -> FetchRequest {
         let has_other_id = |(partition, new): &(TopicPartition, Wanted)| {

@@ -13,7 +13,7 @@ pub(super) struct Slot {
     pub(super) leader: Leader,
     /// The replica that the leader named (KIP-392), and until when it is used.
     pub(super) preferred: Option<(NodeId, Moment)>,
-    pub(super) place: Place,
+    pub(super) place: SlotPosition,
     /// The request whose answer it waits for.
     pub(super) flight: Option<Token>,
     pub(super) not_before: Moment,
@@ -29,7 +29,7 @@ pub(super) struct Slot {
 }
 
 #[derive(Debug)]
-pub(super) enum Place {
+pub(super) enum SlotPosition {
     Seeking(Position),
     /// The second step towards a time. The end is asked for first, so that a record which arrives in between is not passed over.
     Searching {
@@ -51,7 +51,7 @@ impl Slot {
             reset,
             leader: Leader { topic_id: TopicId::ZERO, node: None, epoch: LeaderEpoch::NONE },
             preferred: None,
-            place: Place::Seeking(Position::Committed),
+            place: SlotPosition::Seeking(Position::Committed),
             flight: None,
             not_before: Moment::default(),
             is_held: false,
@@ -84,7 +84,7 @@ impl Slot {
     }
 }
 
-impl Place {
+impl SlotPosition {
     pub(super) fn buffer(&self) -> Option<&Buffer> {
         match self {
             Self::Seeking(_) | Self::Searching { .. } | Self::Astray { .. } => None,

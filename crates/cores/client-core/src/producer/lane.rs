@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use thalweg_types::{Moment, NodeId, Outcome, TopicPartition};
 
 use super::batch::{Content, Draft};
-use super::window::{Turn, Window};
+use super::window::{Sendable, Window};
 use super::{Answer, Cause, Ended, Flight, LaneKey, Rules};
 
 #[derive(Debug)]
@@ -81,27 +81,27 @@ impl<T, E: Clone> Lane<T, E> {
     }
 
     /// The batch that may be sent to the leader now.
-    pub(super) fn ready(&self, rules: &Rules, now: Moment) -> Option<(Turn, &Batch<T>)> {
+    pub(super) fn ready(&self, rules: &Rules, now: Moment) -> Option<(Sendable, &Batch<T>)> {
         let is_elsewhere = self.target != self.leader && self.window.is_in_flight();
         if is_elsewhere || self.retry.as_ref().is_some_and(|retry| retry.at > now) {
             return None;
         }
         let turn = self.window.turn(rules, now);
         let batch = match turn {
-            Turn::Nothing => None,
-            Turn::Again(at) => self.window.batches().find(|it| it.0 == at).map(|it| it.1),
-            Turn::New => self.waiting.front().filter(|batch| {
+            Sendable::Nothing => None,
+            Sendable::Again(at) => self.window.batches().find(|it| it.0 == at).map(|it| it.1),
+            Sendable::New => self.waiting.front().filter(|batch| {
                 batch.content.is_some() && (batch.is_due || batch.lingers_until(rules) <= now)
             }),
         };
         Some((turn, batch?))
     }
 
-    pub(super) fn send(&mut self, key: LaneKey, turn: Turn) -> Option<Flight> {
+    pub(super) fn send(&mut self, key: LaneKey, turn: Sendable) -> Option<Flight> {
         let position = match turn {
-            Turn::Nothing => return None,
-            Turn::Again(position) => position,
-            Turn::New => {
+            Sendable::Nothing => return None,
+            Sendable::Again(position) => position,
+            Sendable::New => {
                 let batch = self.waiting.pop_front()?;
                 if self.waiting.is_empty() {
                     self.expected_bytes = batch.size_bytes();

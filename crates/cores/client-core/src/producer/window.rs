@@ -57,7 +57,7 @@ enum Fate {
 
 /// What may be sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Turn {
+pub(super) enum Sendable {
     Nothing,
     /// The batch at this position.
     Again(usize),
@@ -76,18 +76,18 @@ impl<B> Window<B> {
         }
     }
 
-    pub(super) fn turn(&self, rules: &Rules, now: Moment) -> Turn {
+    pub(super) fn turn(&self, rules: &Rules, now: Moment) -> Sendable {
         let is_known = rules.guarantee == Guarantee::Plain
             || self.confirmed_at.is_some_and(|at| now.ms_since(at) < LEADER_REMEMBERS_MS);
         if self.is_in_flight() && (self.is_draining || self.has_gap || !is_known) {
-            return Turn::Nothing;
+            return Sendable::Nothing;
         }
         if let Some(position) = self.sent.iter().position(|sent| !sent.is_in_flight) {
-            return Turn::Again(position);
+            return Sendable::Again(position);
         }
         // Counted from the oldest, which the leader must still remember if it goes again.
         let span = self.sent.front().map_or(0, |oldest| self.entered - oldest.turn);
-        if span < rules.in_flight_max { Turn::New } else { Turn::Nothing }
+        if span < rules.in_flight_max { Sendable::New } else { Sendable::Nothing }
     }
 
     /// Makes sure that the next batch can be numbered: closes a gap, or takes over the producer's identity. If the epochs are used

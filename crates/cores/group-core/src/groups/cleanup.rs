@@ -15,6 +15,9 @@ const LOOKED_AT_MAX: usize = 10_000;
 /// Tombstones written in one part. They fit into one append.
 const TOMBSTONES_MAX: usize = 1_000;
 
+/// Groups whose first uses are noted in one part.
+const NOTED_GROUPS_MAX: usize = 100;
+
 /// The progress of the current round.
 #[derive(Debug, Default)]
 pub(super) struct Cleanup {
@@ -22,32 +25,31 @@ pub(super) struct Cleanup {
     next_at: Option<Moment>,
     /// Groups up to this one are done in this round.
     cursor: Option<GroupId>,
+    /// The round after a load expires nothing. It stores the first uses that an earlier release did not, before a partition is added.
+    only_notes: bool,
     /// What the feature level allowed when the metadata was last seen.
-    stores: [bool; 2],
+    stores_share_topics: bool,
 }
 
 impl Cleanup {
     pub(super) fn start(&mut self, step: &Step<'_>) {
-        let interval_ms = step.config.offsets_check_interval_ms;
-        self.next_at = Some(step.now.moment.saturating_add_ms(interval_ms));
-        self.stores = stores(step);
+        self.only_notes = step.topics.stores_first_uses();
+        let wait_ms = if self.only_notes { 0 } else { step.config.offsets_check_interval_ms };
+        self.next_at = Some(step.now.moment.saturating_add_ms(wait_ms));
+        self.stores_share_topics = step.topics.stores_share_topics();
     }
 
-    /// Begins a round as soon as first uses can be stored, so that existing groups have theirs before a partition is added. The same
-    /// goes for the names of share groups' topics.
+    /// Begins a round as soon as the names of share groups' topics can be stored.
     pub(super) fn notice_level(&mut self, step: &Step<'_>) {
-        if self.stores != stores(step) {
-            *self = Self { next_at: Some(step.now.moment), cursor: None, stores: stores(step) };
+        let stores_share_topics = step.topics.stores_share_topics();
+        if self.stores_share_topics != stores_share_topics {
+            *self = Self { next_at: Some(step.now.moment), stores_share_topics, ..Self::default() };
         }
     }
 
     pub(super) fn next_at(&self) -> Option<Moment> {
         self.next_at
     }
-}
-
-fn stores(step: &Step<'_>) -> [bool; 2] {
-    [step.topics.stores_first_uses(), step.topics.stores_share_topics()]
 }
 
 impl Groups {
@@ -58,6 +60,9 @@ impl Groups {
         self.offsets.notice_renames(step);
         if self.offsets.has_topics_to_purge() {
             return self.purge(step);
+        }
+        if self.cleanup.only_notes {
+            return self.note_uses_of_some(step);
         }
         let (mut looked_at, mut tombstones) =
             (0, self.offsets.expire_authors(step, TOMBSTONES_MAX));
@@ -76,6 +81,22 @@ impl Groups {
         }
         // Run the next part at once, after the requests that have arrived meanwhile.
         self.cleanup.next_at = Some(step.now.moment);
+    }
+
+    fn note_uses_of_some(&mut self, step: &mut Step<'_>) {
+        self.cleanup.next_at = Some(step.now.moment);
+        for _ in 0..NOTED_GROUPS_MAX {
+            self.cleanup.cursor = self.group_after(self.cleanup.cursor.as_ref());
+            let Some(id) = self.cleanup.cursor.clone() else {
+                let interval_ms = step.config.offsets_check_interval_ms;
+                self.cleanup.next_at = Some(step.now.moment.saturating_add_ms(interval_ms));
+                self.cleanup.only_notes = false;
+                return;
+            };
+            if !matches!(self.groups.get(&id), Some(AnyGroup::Share(_))) {
+                self.note_all_uses(step, &id);
+            }
+        }
     }
 
     /// Removes some offsets of deleted topics, and schedules the next part if more remain.

@@ -35,7 +35,7 @@ impl Groups {
         }
     }
 
-    /// Notes all topics that the group uses. A group from before the feature level may neither commit nor rebalance for months.
+    /// Notes all topics that the group uses. A group from an earlier release may neither commit nor rebalance for months.
     pub(super) fn note_all_uses(&mut self, step: &mut Step<'_>, id: &GroupId) {
         if step.topics.stores_first_uses() {
             self.note_subscriptions(step, id);

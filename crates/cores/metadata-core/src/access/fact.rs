@@ -22,11 +22,11 @@ use super::{
     ALLOW_EVERYONE, Membership, Mode, Pass, PassHolder, QuotaEntity, QuotaKind, Rate, Rule,
 };
 
-/// A fact that needs level 1 of `security.version`.
+/// A fact about users, ACLs, roles, quotas or passes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SecurityFact {
     ModeSet(Mode),
-    /// Whether resources that no ACL names are open. Needs `security.version` 2.
+    /// Whether resources that no ACL names are open.
     UnnamedOpenSet(bool),
     /// Written once, with the cluster's first credential.
     SaltSecretSet(SaltSecret),
@@ -49,7 +49,7 @@ pub enum SecurityFact {
         kind: QuotaKind,
         rate: Option<Rate>,
     },
-    /// In order. An empty list removes the entry. Needs only [`PASS_LEVEL`](crate::PASS_LEVEL).
+    /// In order. An empty list removes the entry. Needs [`PASS_LEVEL`](crate::PASS_LEVEL).
     VoidPassesSet {
         holder: PassHolder,
         passes: Vec<Pass>,

@@ -14,7 +14,7 @@ use super::MINUTE_MS;
 use super::roster::Roster;
 use crate::decide::ReplicaChange;
 use crate::image::{Image, Partition, Rebalance};
-use crate::placement::{FULL_PERCENT, Move, Reason, Room, Usage};
+use crate::placement::{DiskRoom, FULL_PERCENT, Move, Reason, Usage};
 
 /// The copies that one broker sends or receives at a time, and the default for the whole cluster.
 const COPIES_PER_BROKER_MAX: usize = 2;
@@ -203,7 +203,7 @@ impl Schedule {
         let at_once = rebalance.and_then(|it| usize::try_from(it.limits.at_once?).ok());
         let mut budget = rebalance.as_mut().and_then(|it| it.limits.moves.as_mut());
         let mut slots = Slots::new(image, usage, at_once.or(moves_max));
-        let (mut room, mut started) = (Room::new(image, usage), Vec::new());
+        let (mut room, mut started) = (DiskRoom::new(image, usage), Vec::new());
         self.waiting.retain_mut(|(planned, has_begun)| {
             let Move { id, reason, .. } = *planned;
             let budget = budget.as_deref_mut().filter(|_| !*has_begun && reason >= Reason::Racks);

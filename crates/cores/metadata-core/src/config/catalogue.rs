@@ -465,7 +465,7 @@ pub(super) const BROKER: &[Definition] = configs! {
     "thalweg.clock.jump.grace.ms" Long Some("3600000"), Allowed::Range(0, LONG_MAX), [], AllBrokers,
         "How long a jump of all clocks, or a long stop of the cluster, does not count for the age of anything.";
     "thalweg.delete.grace.ms" Long Some("86400000"), Allowed::Range(0, LONG_MAX), [], AllBrokers,
-        "How long a deleted topic can be restored. Needs the feature archive.version.";
+        "How long a deleted topic can be restored.";
     "thalweg.durability" String Some("fsync"), Allowed::OneOf(DURABILITIES), [], AllBrokers,
         "Default of the topic config of the same name.";
     "thalweg.log.dir.lost" Boolean Some("false"), Allowed::Any, [], Dynamic,

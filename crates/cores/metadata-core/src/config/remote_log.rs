@@ -7,6 +7,7 @@ use super::topic::Values;
 use super::{InvalidConfig, StaticConfigs};
 use crate::features::HAS_BUCKET;
 use crate::image::Image;
+use crate::is_internal_topic;
 use crate::record::NodeRole;
 
 pub(crate) const REMOTE_STORAGE_CONFIG: &str = "remote.storage.enable";
@@ -70,8 +71,7 @@ pub(crate) fn is_tiered_by_default(
 ) -> bool {
     let of_brokers = Values(Resolver { image, topic: None, broker: None, settings });
     let values = Values(Resolver { image, topic: Some(topic), broker: None, settings });
-    image.has_tiered_storage()
-        && of_brokers.text("thalweg.remote.storage.default") == "true"
+    of_brokers.text("thalweg.remote.storage.default") == "true"
         && !values.0.is_configured(values.definition(REMOTE_STORAGE_CONFIG))
         && !is_internal(image, topic)
 }
@@ -122,11 +122,6 @@ pub(crate) fn check_tiering(
 
 /// Any broker may come to lead or follow a tiered partition.
 pub(crate) fn check_buckets(image: &Image) -> Result<(), InvalidConfig> {
-    if !image.has_tiered_storage() {
-        return Err(refusal(
-            "tiered storage is off until you run `thalweg cluster features --latest`",
-        ));
-    }
     let mut brokers = image.nodes().filter(|node| node.role == NodeRole::Broker);
     match brokers.find(|broker| !broker.features.levels(HAS_BUCKET).contains(&1)) {
         Some(broker) => {
@@ -137,7 +132,7 @@ pub(crate) fn check_buckets(image: &Image) -> Result<(), InvalidConfig> {
 }
 
 fn is_internal(image: &Image, topic: TopicId) -> bool {
-    image.topic_by_id(topic).is_some_and(|topic| image.is_internal_topic(&topic.name))
+    image.topic_by_id(topic).is_some_and(|topic| is_internal_topic(&topic.name))
 }
 
 fn refusal(reason: &str) -> InvalidConfig {

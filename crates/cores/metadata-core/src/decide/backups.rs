@@ -92,7 +92,6 @@ impl Image {
             }
             _ => change.facts(&Vec::from_iter(self.backups().copied()))?,
         };
-        self.check_levels(&records)?;
         Ok(Decision { records, response: () })
     }
 }

@@ -9,7 +9,7 @@ use thalweg_types::{BrokerEpoch, NodeId, PartitionEpoch, TopicIdPartition};
 use super::{Decision, ItemResult, Policy, Reassign};
 use crate::error::Error;
 use crate::image::{CORDON_CONFIG, Decommission, Image, Rebalance, RebalanceLimits};
-use crate::placement::{FULL_PERCENT, Goal, ObstacleKind, Reason, Room, Usage};
+use crate::placement::{DiskRoom, FULL_PERCENT, Goal, ObstacleKind, Reason, Usage};
 use crate::record::{ConfigResource, NodeRole, Record};
 
 /// Partitions that change their leader at a time.
@@ -116,7 +116,7 @@ impl Image {
         usage: &Usage,
         policy: &Policy,
     ) -> Vec<ItemResult<()>> {
-        let mut room = Room::new(self, usage);
+        let mut room = DiskRoom::new(self, usage);
         let results = self.decide_reassign(requests, policy).response.into_iter().zip(requests);
         let checked = results.map(|(result, Reassign { topic, partition, target })| {
             result?;

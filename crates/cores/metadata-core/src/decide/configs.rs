@@ -10,6 +10,7 @@ use super::{Decision, ItemResult, Policy};
 use crate::config::{self, Definition, InvalidConfig, Kind, Scope, TopicConfig};
 use crate::error::Error;
 use crate::image::{DECOMMISSION_CONFIG, DISK_CONFIG, Image, Partition, REBALANCE_CONFIG, Topic};
+use crate::is_reserved_topic;
 use crate::record::{ConfigResource, Record};
 
 /// The longest group name that Kafka's messages can encode.
@@ -141,7 +142,7 @@ impl Image {
             }));
         }
         if let ConfigTarget::Topic(name) = &alteration.target
-            && self.is_reserved_topic(name)
+            && is_reserved_topic(name)
         {
             super::reserved::check_configs(name, &records)?;
         }

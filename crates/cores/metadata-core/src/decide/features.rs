@@ -3,10 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Decision;
-use crate::SCHEMAS_TOPIC;
-use crate::access::AUDIT_TOPIC;
 use crate::error::{Error, FeatureRefusal, Holdout};
-use crate::features::{FEATURES, Feature, REGISTRY_VERSION, SECURITY_VERSION, SupportedFeatures};
+use crate::features::{FEATURES, Feature, GROUP_VERSION, SupportedFeatures};
 use crate::image::Image;
 use crate::record::Record;
 
@@ -31,11 +29,7 @@ pub struct QuorumSupport {
 impl Image {
     /// The facts that a new cluster begins with.
     pub(super) fn first_features() -> impl Iterator<Item = Record> {
-        let on = FEATURES.iter().filter(|feature| feature.level_default > 0);
-        on.map(|feature| Record::FeatureSet {
-            name: feature.name.to_owned(),
-            level: feature.level_default,
-        })
+        FEATURES.iter().map(|it| Record::FeatureSet { name: it.name.into(), level: it.level_max })
     }
 
     pub fn decide_update_features(
@@ -69,7 +63,7 @@ impl Image {
         quorum: &QuorumSupport,
     ) -> Result<bool, FeatureRefusal> {
         let FeatureUpdate { name, level, may_lower } = update;
-        let feature = Feature::find(name).ok_or(FeatureRefusal::Unknown)?;
+        Feature::find(name).ok_or(FeatureRefusal::Unknown)?;
         let supported = quorum.active.levels(name);
         if !supported.contains(level) {
             let (min, max) = supported.into_inner();
@@ -79,7 +73,7 @@ impl Image {
         if *level == current {
             return Ok(false);
         }
-        if *level < current && !feature.is_reversible {
+        if *level < current && name != GROUP_VERSION {
             return Err(FeatureRefusal::Irreversible);
         }
         if *level < current && !may_lower {
@@ -87,12 +81,6 @@ impl Image {
         }
         if *level > current && *may_lower {
             return Err(FeatureRefusal::Higher { level: *level, current });
-        }
-        let reserved = [(SECURITY_VERSION, AUDIT_TOPIC), (REGISTRY_VERSION, SCHEMAS_TOPIC)];
-        for (_, topic) in reserved.into_iter().filter(|(by, _)| by == name && current == 0) {
-            if self.topic(topic).is_some() {
-                return Err(FeatureRefusal::ReservesTopic(topic));
-            }
         }
         let holdouts = self.holdouts(update, quorum);
         if !holdouts.is_empty() {
@@ -106,10 +94,8 @@ impl Image {
         let lacks = |build: &SupportedFeatures| !build.levels(&update.name).contains(&update.level);
         let controllers = quorum.others.iter().filter_map(|(id, build)| match build {
             Some(build) => lacks(build).then_some(Holdout::Controller(*id)),
-            // It may run the oldest release.
-            None => {
-                lacks(&SupportedFeatures::default()).then_some(Holdout::UnreachableController(*id))
-            }
+            // It may run the previous release, which has the switch too.
+            None => (update.name != GROUP_VERSION).then_some(Holdout::UnreachableController(*id)),
         });
         let nodes = self.nodes().filter(|node| lacks(&node.features));
         controllers.chain(nodes.map(|node| Holdout::Node(node.role, node.id))).collect()

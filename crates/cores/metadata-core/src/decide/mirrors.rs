@@ -7,8 +7,9 @@ use thalweg_types::{Offset, PartitionIndex, Timestamp, TopicId};
 use super::{CreateTopic, CreatedTopic, Decision, ItemResult, Policy, TopicReference};
 use crate::config::TopicConfig;
 use crate::error::{Error, MirrorRefusal};
-use crate::features::{MIRROR_LEVEL, OWNERS_LEVEL, SOURCE_RULES_LEVEL};
+use crate::features::{SOURCE_RULES_LEVEL, THALWEG_VERSION};
 use crate::image::{Image, Topic};
+use crate::is_internal_topic;
 use crate::mirror::{Halt, HaltCause, Mirror, MirrorSource, MirrorState, Owned, Owner, Ownership};
 use crate::record::Record;
 
@@ -82,7 +83,6 @@ impl Image {
         now: Timestamp,
         policy: &Policy,
     ) -> Result<Decision<Vec<ItemResult<CreatedTopic>>>, Error> {
-        self.check_mirror_level()?;
         let mut replaced = Vec::new();
         for CreateMirror { topic, source, replaces } in topics {
             self.check_source(&topic.name, source)?;
@@ -124,7 +124,6 @@ impl Image {
         owners: &[Ownership],
         now: Timestamp,
     ) -> Result<Decision<()>, Error> {
-        self.check_mirror_level()?;
         let mut changed = BTreeMap::<TopicId, Mirror>::new();
         for AlterMirror { topic_id, epoch, change } in changes {
             let topic = self.topic_by_id(*topic_id).ok_or(Error::UnknownTopicId(*topic_id))?;
@@ -145,17 +144,13 @@ impl Image {
             changed.insert(*topic_id, next.map_err(|reason| refusal(topic, reason))?);
         }
         changed.retain(|id, mirror| self.mirror(*id).is_none_or(|stored| **stored != *mirror));
-        if !self.records_owners() && changed.values().any(Mirror::needs_owners_level) {
-            return Err(Error::LevelTooLow(OWNERS_LEVEL));
-        }
-        let of_topics =
-            changed.iter().filter(|_| self.records_owners()).filter_map(|(id, mirror)| {
-                Some(Ownership {
-                    source: mirror.source.cluster_id.clone(),
-                    owned: Owned::Topic(self.topic_by_id(*id)?.name.clone()),
-                    owner: (mirror.state == MirrorState::Promoted).then_some(Owner::Here),
-                })
-            });
+        let of_topics = changed.iter().filter_map(|(id, mirror)| {
+            Some(Ownership {
+                source: mirror.source.cluster_id.clone(),
+                owned: Owned::Topic(self.topic_by_id(*id)?.name.clone()),
+                owner: (mirror.state == MirrorState::Promoted).then_some(Owner::Here),
+            })
+        });
         let owners = self.changed_owners(of_topics.chain(owners.iter().cloned()))?;
         let record = |(topic_id, mirror)| Record::MirrorChanged { topic_id, mirror };
         Ok(Decision {
@@ -174,10 +169,7 @@ impl Image {
         let added =
             wanted.keys().filter(|(source, owned)| self.owner(source, owned).is_none()).count();
         let has_rules = wanted.keys().any(|(_, owned)| matches!(owned, Owned::Rule(_)));
-        let level = self.feature_level(SOURCE_RULES_LEVEL.feature);
-        if !wanted.is_empty() && !self.records_owners() {
-            return Err(Error::LevelTooLow(OWNERS_LEVEL));
-        } else if has_rules && level < SOURCE_RULES_LEVEL.level {
+        if has_rules && self.feature_level(THALWEG_VERSION) < SOURCE_RULES_LEVEL.level {
             return Err(Error::LevelTooLow(SOURCE_RULES_LEVEL));
         } else if self.owners().len() + added > OWNERS_MAX {
             return Err(Error::TooManyOwners(OWNERS_MAX));
@@ -219,17 +211,10 @@ impl Image {
         Decision { records: reports.iter().filter_map(renewed).collect(), response: () }
     }
 
-    fn check_mirror_level(&self) -> Result<(), Error> {
-        if self.feature_level(MIRROR_LEVEL.feature) < MIRROR_LEVEL.level {
-            return Err(Error::LevelTooLow(MIRROR_LEVEL));
-        }
-        Ok(())
-    }
-
     fn check_source(&self, topic: &str, source: &MirrorSource) -> Result<(), Error> {
         let reason = if self.cluster_id().is_some_and(|own| own.to_string() == source.cluster_id) {
             MirrorRefusal::OwnCluster
-        } else if topic.parse().is_ok_and(|name| self.is_internal_topic(&name)) {
+        } else if topic.parse().is_ok_and(|name| is_internal_topic(&name)) {
             MirrorRefusal::Internal
         } else {
             return Ok(());

@@ -11,7 +11,7 @@ use thalweg_types::{
 use super::{Decision, Policy};
 use crate::config::DISK_LOST_CONFIG;
 use crate::error::Error;
-use crate::features::{LINEAGE_LEVEL, SupportedFeatures, THALWEG_VERSION};
+use crate::features::{SupportedFeatures, THALWEG_VERSION};
 use crate::image::{Defaults, Image, Node};
 use crate::lineage::{Descent, Seen};
 use crate::record::{ConfigResource, Endpoint, NodeRole, Record, Registration};
@@ -43,7 +43,7 @@ pub struct RegisterNode {
     pub sender: Option<Sender>,
     /// Replicas whose data on this disk cannot be trusted to be complete.
     pub suspect: BTreeSet<TopicIdPartition>,
-    /// `None` from a node without a disk, and from releases up to 0.2.0.
+    /// `None` from a node without a disk.
     pub past: Option<DiskPast>,
 }
 
@@ -109,9 +109,7 @@ impl Image {
             return decision;
         }
         records.extend(self.producer_ids_scattered(random));
-        if self.feature_level(THALWEG_VERSION) >= LINEAGE_LEVEL {
-            records.insert(0, tenure);
-        }
+        records.insert(0, tenure);
         decision
     }
 
@@ -127,7 +125,7 @@ impl Image {
                 let mut records = self.partitions_following_configs(policy);
                 // Assigns the partitions that date from before coordinators were assigned.
                 records.extend(self.coordinators_settled());
-                records.extend(self.security_after(&[], policy));
+                records.extend(self.first_security(policy));
                 Decision { records, response: cluster_id }
             }
             None => {
@@ -135,7 +133,7 @@ impl Image {
                 let mut records =
                     vec![Record::ClusterCreated { cluster_id: new_cluster_id, defaults }];
                 records.extend(Self::first_features());
-                records.extend(self.security_after(&records, policy));
+                records.extend(self.first_security(policy));
                 Decision { records, response: new_cluster_id }
             }
         }
@@ -224,7 +222,7 @@ impl Image {
         let Some((last, past)) = self.node(node_id).zip(request.past.as_ref()) else {
             return false;
         };
-        let has_missed = if last.features.levels(THALWEG_VERSION).contains(&LINEAGE_LEVEL) {
+        let has_missed = if *last.features.levels(THALWEG_VERSION).end() >= 2 {
             !past.incarnations.contains(&last.incarnation)
         } else {
             request.previous_broker_epoch.is_some_and(|epoch| epoch < last.broker_epoch)

@@ -11,6 +11,7 @@ use crate::access::SecurityFact;
 use crate::config::{TopicConfig, check_buckets};
 use crate::error::Error;
 use crate::image::{CORDON_CONFIG, Image, Partition, Position, REBALANCE_CONFIG, Topic};
+use crate::is_internal_topic;
 use crate::placement::Placement;
 use crate::record::{ConfigResource, Record, Restoration};
 
@@ -76,7 +77,7 @@ impl Image {
                 backup: first.backup.number,
             });
         }
-        match self.topics().find(|topic| !self.is_internal_topic(&topic.name)) {
+        match self.topics().find(|topic| !is_internal_topic(&topic.name)) {
             Some(topic) => Err(Error::RestoreOverTopics(topic.name.clone())),
             None => Ok(()),
         }
@@ -85,7 +86,7 @@ impl Image {
     /// A topic that was restored and deleted does not return: garbage collection deletes everything in its folders.
     fn lacks(&self, topic: &Topic) -> bool {
         let id = |&partition| TopicIdPartition { topic_id: topic.id, partition };
-        !self.is_internal_topic(&topic.name)
+        !is_internal_topic(&topic.name)
             && self.stored_topic(topic.id).is_none()
             && topic.partitions.keys().all(|index| self.remote_log(id(index)).is_none())
     }

@@ -15,7 +15,6 @@ use crate::access::{
     ADMIN_ROLE, Altered, ENTRIES_MAX, Membership, Mode, QuotaEntity, QuotaKind, Requester,
     SecurityChange, SecurityFact, SecurityRefusal,
 };
-use crate::features::SECURITY_VERSION;
 use crate::image::Image;
 use crate::record::Record;
 
@@ -75,11 +74,10 @@ impl Image {
         removals.map(Record::Security).collect()
     }
 
-    /// The facts that initialise security, to be committed after `records`: the cluster's secret and the policy's first user as an admin,
-    /// unless they exist or the feature is off. A new cluster with a first user also begins with authorization on.
-    pub fn security_after(&self, records: &[Record], policy: &Policy) -> Vec<Record> {
-        let is_on = self.with(records).feature_level(SECURITY_VERSION) > 0;
-        let Some(credentials) = policy.credentials.as_ref().filter(|_| is_on) else {
+    /// The facts that initialise security: the cluster's secret and the policy's first user as an admin, unless they exist. A new cluster
+    /// with a first user also begins with authorization on.
+    pub(super) fn first_security(&self, policy: &Policy) -> Vec<Record> {
+        let Some(credentials) = &policy.credentials else {
             return Vec::new();
         };
         let Some(first) = credentials.first_user.as_ref().filter(|it| !self.has_user(&it.name))

@@ -17,6 +17,7 @@ use super::{Decision, ItemResult, Policy};
 use crate::config::{Entry, broker_config};
 use crate::error::Error;
 use crate::image::{ALIAS_PREFIX, Image, Topic};
+use crate::is_reserved_topic;
 use crate::record::Record;
 
 /// Partitions one topic may have: more would make its registration, and every image, too large to handle at once.
@@ -133,7 +134,7 @@ impl Image {
                     return Err(Error::TopicDeletionDisabled);
                 }
                 let topic = topic?;
-                if self.is_reserved_topic(topic.name.as_str()) {
+                if is_reserved_topic(topic.name.as_str()) {
                     return Err(Error::ReservedTopic(topic.name.clone()));
                 }
                 if ids.get(&topic.id) != Some(&1) {
@@ -181,16 +182,12 @@ impl Image {
 }
 
 /// A name that a topic may be given.
-pub(super) fn valid_name(image: &Image, given: &str) -> ItemResult<TopicName> {
+pub(super) fn valid_name(given: &str) -> ItemResult<TopicName> {
     let name = TopicName::new(given).map_err(|reason| Error::InvalidTopicName {
         name: given.chars().take(thalweg_types::TOPIC_NAME_BYTES_MAX + 1).collect(),
         reason,
     })?;
-    if given.starts_with(ALIAS_PREFIX) && image.has_tiered_storage() {
-        Err(Error::SystemTopicName(name))
-    } else {
-        Ok(name)
-    }
+    if given.starts_with(ALIAS_PREFIX) { Err(Error::SystemTopicName(name)) } else { Ok(name) }
 }
 
 /// How often each item occurs.

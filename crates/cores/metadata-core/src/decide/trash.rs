@@ -10,13 +10,14 @@ use super::{Decision, ItemResult, Policy, RemovedTopic, TopicReference};
 use crate::config::delete_grace_ms;
 use crate::error::Error;
 use crate::image::{Image, Topic};
+use crate::is_internal_topic;
 use crate::record::Record;
 
 /// Replicas in the trash take memory and files, and a test system may create and delete topics all day. The largest topic fits.
 const TRASH_PARTITIONS_MAX: usize = 10_000;
 
 impl Image {
-    /// Like [`Self::decide_delete_topics`], but topics go into the trash if the cluster has one.
+    /// Like [`Self::decide_delete_topics`], but topics go into the trash unless its grace is zero.
     pub fn decide_trash_topics(
         &self,
         topics: &[TopicReference],
@@ -24,11 +25,11 @@ impl Image {
         policy: &Policy,
     ) -> Decision<Vec<ItemResult<RemovedTopic>>> {
         let Decision { records, response } = self.decide_delete_topics(topics, policy);
-        if !self.has_tiered_storage() || delete_grace_ms(self, &policy.settings) == 0 {
+        if delete_grace_ms(self, &policy.settings) == 0 {
             return Decision { records, response };
         }
         let record = |RemovedTopic { name, topic_id }| {
-            if self.is_internal_topic(&name) {
+            if is_internal_topic(&name) {
                 Record::TopicDeleted { topic_id }
             } else {
                 Record::TopicTrashed { topic_id, name, at }
@@ -71,11 +72,11 @@ impl Image {
     ) -> Result<Decision<()>, Error> {
         let topic = self.stored_topic(topic_id).filter(|topic| topic.is_trashed());
         let topic = topic.ok_or(Error::NotInTrash(topic_id))?;
-        let name = valid_name(self, name)?;
+        let name = valid_name(name)?;
         if self.topic(name.as_str()).is_some() {
             return Err(Error::RestoredNameTaken(name));
         }
-        if self.is_internal_topic(&name) {
+        if is_internal_topic(&name) {
             return Err(Error::SystemTopicName(name));
         }
         if let Some(existing) = self.colliding_topic(&name).cloned() {

@@ -1,13 +1,11 @@
 //! The levels that features have been raised to.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::Image;
 use crate::error::Error;
-use crate::features::{
-    SHARE_VERSION, STAND_IN_LEVEL, STREAMS_VERSION, SupportedFeatures, THALWEG_VERSION,
-    TRANSACTION_VERSION,
-};
+use crate::features::{FEATURES, SupportedFeatures, THALWEG_VERSION};
 use crate::record::Record;
 
 impl Image {
@@ -16,22 +14,10 @@ impl Image {
         self.features.get(name).copied().unwrap_or(0)
     }
 
-    /// Whether anything transactional may be stored.
-    pub fn has_transactions(&self) -> bool {
-        self.feature_level(TRANSACTION_VERSION) > 0
-    }
-
-    pub fn has_share_groups(&self) -> bool {
-        self.feature_level(SHARE_VERSION) > 0
-    }
-
-    pub fn has_streams_groups(&self) -> bool {
-        self.feature_level(STREAMS_VERSION) > 0
-    }
-
-    /// Whether the cluster has [`STAND_IN_LEVEL`].
-    pub fn has_stand_ins(&self) -> bool {
-        self.feature_level(THALWEG_VERSION) >= STAND_IN_LEVEL
+    /// Whether there is a cluster, and it has yet to be [raised](Self::decide_raise_from_below_floor).
+    pub fn is_below_floor(&self) -> bool {
+        self.cluster_id().is_some()
+            && FEATURES.iter().any(|it| self.feature_level(it.name) < it.level_min)
     }
 
     /// Features that are on, in order of name.
@@ -41,10 +27,23 @@ impl Image {
 
     /// Refuses a build that cannot work at the cluster's levels.
     pub fn check_build(&self, build: &SupportedFeatures) -> Result<(), Error> {
+        self.check_features(build, |level, supported| supported.contains(&level))
+    }
+
+    /// Refuses a build that cannot even read this metadata. Every build reads what lies below its floor.
+    pub fn check_readable(&self, build: &SupportedFeatures) -> Result<(), Error> {
+        self.check_features(build, |level, supported| level <= *supported.end())
+    }
+
+    fn check_features(
+        &self,
+        build: &SupportedFeatures,
+        fits: fn(i16, &RangeInclusive<i16>) -> bool,
+    ) -> Result<(), Error> {
         let enabled = self.features().map(|(name, _)| name);
         for name in enabled.chain(build.iter().map(|(name, _)| name)) {
             let (level, supported) = (self.feature_level(name), build.levels(name));
-            if !supported.contains(&level) {
+            if !fits(level, &supported) {
                 let (min, max) = supported.into_inner();
                 return Err(Error::IncompatibleBuild { name: name.to_owned(), level, min, max });
             }
@@ -54,14 +53,14 @@ impl Image {
 
     /// Refuses facts that need a level which the cluster has not reached. A level that an earlier one of the facts sets counts.
     pub fn check_levels(&self, records: &[Record]) -> Result<(), Error> {
-        let mut image = self.clone();
+        let mut reached = self.feature_level(THALWEG_VERSION);
         for record in records {
-            if let Record::FeatureSet { name, level } = record {
-                image.set_feature(name, *level);
-            }
-            let required = record.required_level();
-            if let Some(missing) = required.filter(|it| image.feature_level(it.feature) < it.level)
+            if let Record::FeatureSet { name, level } = record
+                && name == THALWEG_VERSION
             {
+                reached = *level;
+            }
+            if let Some(missing) = record.required_level().filter(|it| reached < it.level) {
                 return Err(Error::LevelTooLow(missing));
             }
         }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use thalweg_types::TopicId;
 
 use super::{Image, Topic};
-use crate::features::OWNERS_LEVEL;
 use crate::mirror::{Mirror, Owned, Owner, Ownership};
 
 impl Image {
@@ -17,10 +16,6 @@ impl Image {
     /// In order of topic id. Promoted topics are among them.
     pub fn mirrors(&self) -> impl Iterator<Item = (&Arc<Topic>, &Arc<Mirror>)> {
         self.mirrors.iter().filter_map(|(id, mirror)| Some((self.topics.get(id)?, mirror)))
-    }
-
-    pub fn records_owners(&self) -> bool {
-        self.feature_level(OWNERS_LEVEL.feature) >= OWNERS_LEVEL.level
     }
 
     pub fn owners(&self) -> impl ExactSizeIterator<Item = Ownership> {

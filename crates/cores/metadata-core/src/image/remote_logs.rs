@@ -7,7 +7,6 @@ use thalweg_types::{Backup, RemoteLog, TopicId, TopicIdPartition};
 
 use super::Image;
 use crate::config::REMOTE_STORAGE_CONFIG;
-use crate::features::ARCHIVE_VERSION;
 use crate::record::{ConfigResource, Restoration};
 use crate::shared_map::SharedMap;
 
@@ -38,14 +37,9 @@ impl RemoteLogs {
 }
 
 impl Image {
-    pub fn has_tiered_storage(&self) -> bool {
-        self.feature_level(ARCHIVE_VERSION) > 0
-    }
-
     /// Whether the bucket has anything of this cluster, or soon will.
     pub fn uses_bucket(&self) -> bool {
-        self.has_tiered_storage()
-            && (self.remote_logs().next().is_some() || self.backups().next().is_some())
+        self.remote_logs().next().is_some() || self.backups().next().is_some()
     }
 
     /// Whether the topic keeps its records in the bucket.

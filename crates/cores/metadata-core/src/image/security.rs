@@ -2,15 +2,12 @@
 
 use std::sync::Arc;
 
-use thalweg_types::{ScramCredential, ScramMechanism, TopicName};
+use thalweg_types::{ScramCredential, ScramMechanism};
 
 use super::Image;
-use crate::SCHEMAS_TOPIC;
 use crate::access::{
-    AUDIT_TOPIC, Access, Mode, Pass, PassHolder, Quotas, RuleFilter, SaltSecret, SecurityFact,
-    SecurityKey,
+    Access, Mode, Pass, PassHolder, Quotas, RuleFilter, SaltSecret, SecurityFact, SecurityKey,
 };
-use crate::features::{REGISTRY_VERSION, SECURITY_VERSION};
 use crate::shared_map::SharedMap;
 
 /// The part of an image that [`SecurityFact`]s build.
@@ -66,24 +63,6 @@ impl Image {
     /// `None` until the cluster has had a credential.
     pub fn salt_secret(&self) -> Option<&[u8]> {
         self.security.salt_secret.as_ref().map(|secret| &secret.0[..])
-    }
-
-    /// Whether the name is that of the audit log, which only nodes write and nobody deletes. Release 0.1.0 let clients use the name, so it
-    /// is reserved only with the feature (S9).
-    pub fn is_audit_topic(&self, name: &str) -> bool {
-        name == AUDIT_TOPIC && self.feature_level(SECURITY_VERSION) > 0
-    }
-
-    /// Whether the topic is one that nodes append to as ordinary producers, and that clients can neither write nor delete: the audit log, or
-    /// the schema registry's.
-    pub fn is_reserved_topic(&self, name: &str) -> bool {
-        self.is_audit_topic(name)
-            || name == SCHEMAS_TOPIC && self.feature_level(REGISTRY_VERSION) > 0
-    }
-
-    /// Whether the system writes the topic: a coordinator's, or a reserved one.
-    pub fn is_internal_topic(&self, name: &TopicName) -> bool {
-        name.is_internal() || self.is_reserved_topic(name.as_str())
     }
 
     pub fn is_void(&self, holder: &PassHolder, pass: Pass) -> bool {

@@ -8,7 +8,7 @@ use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{NodeId, TopicIdPartition};
 
 use super::plan::{Goal, Move, Reason};
-use super::usage::{FILLING_PERCENT, FULL_PERCENT, PartitionUsage, Room, Usage};
+use super::usage::{DiskRoom, FILLING_PERCENT, FULL_PERCENT, PartitionUsage, Usage};
 use crate::config::BALANCE_CONFIG;
 use crate::image::{Image, Partition, Topic};
 use crate::record::ConfigResource;
@@ -25,7 +25,7 @@ pub(super) struct Layout<'a> {
     pub(super) topics: Vec<&'a Topic>,
     /// The partitions of one topic are adjacent.
     pub(super) partitions: Vec<Placed<'a>>,
-    room: Room<'a>,
+    room: DiskRoom<'a>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -99,7 +99,7 @@ impl<'a> Layout<'a> {
             }
         }
         let open = (0..brokers.len()).filter(|at| brokers[*at].is_open).collect();
-        let room = Room::new(image, usage);
+        let room = DiskRoom::new(image, usage);
         Self { image, usage, goal, brokers, open, topics, partitions, room }
     }
 

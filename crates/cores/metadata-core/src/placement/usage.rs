@@ -65,7 +65,7 @@ pub struct Disk {
 
 /// The disks, with the bytes that moves will bring. Bytes that will leave are not credited, because they may leave last.
 #[derive(Debug, Clone)]
-pub(crate) struct Room<'a> {
+pub(crate) struct DiskRoom<'a> {
     usage: &'a Usage,
     /// By file system.
     booked_bytes: BTreeMap<NodeId, u64>,
@@ -101,7 +101,7 @@ impl Disk {
     }
 }
 
-impl<'a> Room<'a> {
+impl<'a> DiskRoom<'a> {
     pub(crate) fn new(image: &Image, usage: &'a Usage) -> Self {
         let mut room = Self { usage, booked_bytes: BTreeMap::new() };
         for (id, state) in image.stored_partitions().filter(|_| !mutant!(Mutant::M101)) {

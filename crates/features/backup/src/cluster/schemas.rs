@@ -20,7 +20,7 @@ const FETCH_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) async fn read(cluster: &Routed) -> Result<(Schemas, Offset), Error> {
     let (image, mut schemas, mut next) = (cluster.feed.image(), Schemas::new(), Offset::ZERO);
-    if !image.is_reserved_topic(SCHEMAS_TOPIC) || image.topic(SCHEMAS_TOPIC).is_none() {
+    if image.topic(SCHEMAS_TOPIC).is_none() {
         return Ok((schemas, next));
     }
     let end = cluster.high_watermark(&partition()).await?;

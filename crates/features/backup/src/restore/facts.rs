@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_metadata_core::access::SecurityFact;
-use thalweg_metadata_core::{ConfigResource, Image, Record, Topic};
+use thalweg_metadata_core::{ConfigResource, Image, Record, Topic, is_internal_topic};
 use thalweg_types::TopicId;
 
 use super::packed;
@@ -48,7 +48,7 @@ pub(super) fn calls(backup: &Image, here: &Image) -> Vec<Vec<Record>> {
     units.retain(|unit, _| match unit {
         Unit::Setting(_) => true,
         Unit::User(user) => !here.has_user(user),
-        Unit::Topic(id) => backup.topic_by_id(*id).is_some_and(|it| is_of_users(backup, it)),
+        Unit::Topic(id) => backup.topic_by_id(*id).is_some_and(|it| !is_internal_topic(&it.name)),
     });
     let calls = packed(units.into_values().collect(), FACTS_PER_CALL, Vec::len);
     let calls: Vec<_> = calls.into_iter().map(|units| units.concat()).collect();
@@ -66,9 +66,5 @@ pub(super) fn deleted_here(backup: &Image, here: &Image, is_finished: bool) -> V
 
 /// The topics that Thalweg does not write itself.
 pub(super) fn topics(image: &Image) -> impl Iterator<Item = &Topic> {
-    image.topics().map(|topic| &**topic).filter(|topic| is_of_users(image, topic))
-}
-
-fn is_of_users(image: &Image, topic: &Topic) -> bool {
-    !image.is_internal_topic(&topic.name)
+    image.topics().map(|topic| &**topic).filter(|topic| !is_internal_topic(&topic.name))
 }

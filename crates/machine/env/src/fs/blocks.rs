@@ -14,13 +14,13 @@ pub const BLOCK_BYTES: usize = 4096;
 #[derive(Debug)]
 pub struct BlockBuffer {
     /// Longer than needed: somewhere in it the aligned part begins.
-    room: Room,
+    room: Backing,
     start: usize,
     bytes: usize,
 }
 
 #[derive(Debug)]
-enum Room {
+enum Backing {
     Allocated(Vec<u8>),
     Mapped(Mapping),
 }
@@ -32,15 +32,15 @@ impl BlockBuffer {
         if bytes >= HUGE_PAGE_BYTES
             && let Some(mapping) = Mapping::of_huge_pages(bytes)
         {
-            return Self { room: Room::Mapped(mapping), start: 0, bytes };
+            return Self { room: Backing::Mapped(mapping), start: 0, bytes };
         }
         let room = vec![0; bytes + BLOCK_BYTES];
         let start = room.as_ptr().align_offset(BLOCK_BYTES).min(BLOCK_BYTES);
-        Self { room: Room::Allocated(room), start, bytes }
+        Self { room: Backing::Allocated(room), start, bytes }
     }
 }
 
-impl Deref for Room {
+impl Deref for Backing {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
@@ -51,7 +51,7 @@ impl Deref for Room {
     }
 }
 
-impl DerefMut for Room {
+impl DerefMut for Backing {
     fn deref_mut(&mut self) -> &mut [u8] {
         match self {
             Self::Allocated(bytes) => bytes,
@@ -100,7 +100,7 @@ mod tests {
     #[test]
     fn a_large_buffer_begins_where_a_huge_page_does_and_may_go_to_another_thread() {
         let mut buffer = BlockBuffer::new(4 << 20);
-        assert!(matches!(buffer.room, Room::Mapped(_)));
+        assert!(matches!(buffer.room, Backing::Mapped(_)));
         assert_eq!(buffer.as_ptr().align_offset(HUGE_PAGE_BYTES), 0);
         buffer[0] = 1;
         let moved = std::thread::spawn(move || buffer[0]).join().unwrap();

@@ -61,11 +61,9 @@ pub(super) fn vote_request(
     }
 }
 
-/// A candidate's vote: nobody has granted it yet. A candidate of release 0.5.0 does not say which leader has handed over to it, so that is
-/// taken to be the one that this member follows with `own_vote`.
+/// A candidate's vote: nobody has granted it yet.
 pub(crate) fn read_vote_request(
     request: &proto::VoteRequest,
-    own_vote: Vote,
 ) -> Result<VoteRequest<TypeConfig>, CodecError> {
     let candidate = vote(request.vote.as_ref())?;
     if candidate.committed {
@@ -75,9 +73,7 @@ pub(crate) fn read_vote_request(
         ));
     }
     let last_log_id = optional_log_id_from_proto(request.last_log_id.as_ref());
-    let named = request.transferred_from.as_ref().map(vote_from_proto);
-    let leadership_transfer_from =
-        named.or_else(|| request.leadership_transfer.then_some(own_vote));
+    let leadership_transfer_from = request.transferred_from.as_ref().map(vote_from_proto);
     Ok(VoteRequest { vote: candidate, last_log_id, leadership_transfer_from })
 }
 
@@ -287,16 +283,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hand_over_names_its_leader_unless_it_comes_from_release_0_5_0() {
-        let (former, own) = (Vote::new_committed(1, 1), Vote::new_committed(2, 2));
+    fn a_hand_over_names_its_leader() {
+        let former = Vote::new_committed(1, 1);
         let mut asked = VoteRequest::<TypeConfig>::new(Vote::new(3, 3), None);
-        let read = |sent: &_| read_vote_request(sent, own).unwrap().leadership_transfer_from;
+        let read = |sent: &_| read_vote_request(sent).unwrap().leadership_transfer_from;
         assert_eq!(read(&vote_request(proto::Envelope::default(), &asked)), None);
 
         asked.leadership_transfer_from = Some(former);
         let sent = vote_request(proto::Envelope::default(), &asked);
 
         assert_eq!(read(&sent), Some(former));
-        assert_eq!(read(&proto::VoteRequest { transferred_from: None, ..sent }), Some(own));
     }
 }

@@ -6,7 +6,6 @@ use thalweg_proto::internal::raft::v1::install_snapshot_request::Start;
 
 use super::convert;
 use crate::codec;
-use crate::types::Vote;
 
 /// Understands, or refuses, the answer to the call of this number, or behind those the call itself.
 pub(crate) fn answer(call: u8, message: Bytes) {
@@ -28,7 +27,7 @@ pub(crate) fn answer(call: u8, message: Bytes) {
         }
         4 => {
             if let Ok(request) = codec::decode::<proto::VoteRequest>("request", message) {
-                let _ = convert::read_vote_request(&request, Vote::new(1, 1));
+                let _ = convert::read_vote_request(&request);
             }
         }
         5 => {

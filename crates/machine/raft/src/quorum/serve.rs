@@ -109,7 +109,7 @@ impl Quorum {
     ) -> Result<openraft::raft::VoteRequest<crate::types::TypeConfig>, PeerError> {
         let last = optional_log_id_from_proto(request.last_log_id.as_ref());
         let source = self.check(request.envelope.as_ref(), last)?;
-        let request = convert::read_vote_request(request, self.metrics.borrow_watched().vote)?;
+        let request = convert::read_vote_request(request)?;
         let candidate = request.vote.leader_id.node_id;
         if candidate != source.node_id {
             let cause = format!(

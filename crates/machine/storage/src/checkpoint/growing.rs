@@ -9,7 +9,7 @@
 //! ```
 //!
 //! A bad frame below the head's length is damage, and the whole file then counts for nothing. Beyond it, a bad frame is a write that a
-//! crash has interrupted. Release 0.4.0 does not know the head, so it takes the file for damaged and scans the logs.
+//! crash has interrupted.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -6,7 +6,6 @@ use thalweg_log_core::LogConfig;
 use thalweg_log_core::compaction::{self, Backlog, Occasion, Plan, Wait};
 use thalweg_types::{Offset, Timestamp};
 
-use super::CleanerScope;
 use crate::error::{ReadError, RewriteError};
 use crate::log::Log;
 
@@ -38,8 +37,6 @@ pub enum Activity {
     Waiting(Wait),
     /// The cleaner is switched off, or the log is not compacted.
     Disabled,
-    /// The log is outside the [`CleanerScope`].
-    AwaitsUpgrade,
     /// The last round failed. It is retried later.
     Failed(RewriteError),
 }
@@ -127,9 +124,8 @@ impl Log {
 
     /// Fails if the cleaner must leave the log alone.
     pub(super) fn occasion(&self) -> Result<Occasion, Activity> {
-        let scope = self.check_enabled()?;
-        let erase_below =
-            (scope == CleanerScope::Everything).then(|| self.shared.observer.erase_limit(self));
+        self.check_enabled()?;
+        let erase_below = Some(self.shared.observer.erase_limit(self));
         let (circumstances, now_ns) = (self.circumstances(), self.shared.clock.monotonic_ns());
         let mut cleaning = self.cleaning.lock();
         cleaning.failure.take_if(|it| now_ns >= it.retry_ns || it.circumstances != circumstances);
@@ -143,14 +139,9 @@ impl Log {
         })
     }
 
-    pub(super) fn check_enabled(&self) -> Result<CleanerScope, Activity> {
-        let config = *self.shared.cleaner.lock();
-        match config.scope {
-            _ if config.threads == 0 || !self.is_compacted() => Err(Activity::Disabled),
-            CleanerScope::Nothing => Err(Activity::AwaitsUpgrade),
-            CleanerScope::InternalTopics if !self.is_internal() => Err(Activity::AwaitsUpgrade),
-            scope => Ok(scope),
-        }
+    pub(super) fn check_enabled(&self) -> Result<(), Activity> {
+        let is_enabled = self.shared.cleaner.lock().threads > 0;
+        if is_enabled && self.is_compacted() { Ok(()) } else { Err(Activity::Disabled) }
     }
 
     pub(super) fn note_failure(&self, error: RewriteError) {

@@ -9,8 +9,8 @@ use std::sync::atomic::Ordering;
 
 use thalweg_env::fs;
 
+use super::Inner;
 use super::work::Writing;
-use super::{Inner, LogDir};
 use crate::checkpoint::{self, Change, Growing, LogCheckpoint};
 use crate::error::DirFailed;
 use crate::layout;
@@ -18,13 +18,6 @@ use crate::log::Log;
 
 /// The least time from any checkpoint to one for high watermarks alone. The segment writer rests as long when it has nothing to do.
 const INTERVAL_NS: u64 = 1_000_000_000;
-
-impl LogDir {
-    /// From now on the checkpoint takes changes at its end. Release 0.4.0 cannot read that form.
-    pub fn let_checkpoint_grow(&self) {
-        self.inner.checkpoint_may_grow.store(true, Ordering::Relaxed);
-    }
-}
 
 impl Inner {
     /// [`Inner::store_high_watermarks`], if the interval is over.
@@ -81,11 +74,7 @@ impl Inner {
             // The next start would refuse to read it.
             return Err(io::Error::other("this broker has too many partitions and producers"));
         }
-        if self.checkpoint_may_grow.load(Ordering::Relaxed) {
-            writing.checkpoint = Some(Growing::create(fs, &path, &bytes)?);
-        } else {
-            fs::replace_whole(fs, &path, &bytes)?;
-        }
+        writing.checkpoint = Some(Growing::create(fs, &path, &bytes)?);
         Ok(whole.logs)
     }
 }

@@ -61,8 +61,7 @@ impl LogDir {
         self.create_placed(&placed.collect::<Vec<_>>())
     }
 
-    /// Like [`Self::create_all`], but where another topic has a folder's name, the new one is named apart. Release 0.2.0 would not
-    /// open it.
+    /// Like [`Self::create_all`], but where another topic has a folder's name, the new one is named apart.
     pub fn create_all_apart(&self, logs: &[NewLog]) -> Vec<Outcome<Arc<Log>>> {
         let _folders = self.inner.folders.lock();
         let (suspects, mut new) = (self.suspects(), HashSet::new());

@@ -20,7 +20,7 @@ use thalweg_types::{
 
 use super::background::Background;
 use super::pace::Waiting;
-use super::space::Room;
+use super::space::FreeSpace;
 use super::work::Writing;
 use super::{Inner, LogDirOptions, Shared, Suspect};
 use crate::backlog_cache::BacklogCache;
@@ -128,7 +128,6 @@ pub(super) fn open(options: LogDirOptions) -> Result<Inner, OpenError> {
         folders: Mutex::new(()),
         suspects,
         suspect_checkpoints: Mutex::new(suspect_checkpoints),
-        checkpoint_may_grow: AtomicBool::new(false),
         was_clean,
         clean_session: clean_mark.flatten(),
         session: Mutex::new(None),
@@ -146,7 +145,7 @@ fn shared(options: &LogDirOptions) -> Shared {
     Shared {
         path: options.path.clone(),
         fs: Arc::clone(&options.fs),
-        room: Room::new(options.reserve),
+        room: FreeSpace::new(options.reserve),
         ballast: Arc::new(Ballast::new(
             Arc::clone(&options.fs),
             options.path.join(layout::BALLAST_DIR),

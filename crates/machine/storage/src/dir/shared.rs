@@ -16,7 +16,7 @@ use super::LogObserver;
 use super::background::Background;
 use super::erasure::SweepCounts;
 use super::pace::{Hurry, Pace, Pacer, Waiting};
-use super::space::{DiskSpace, Room};
+use super::space::{DiskSpace, FreeSpace};
 use super::unflushed::WriteWanted;
 use crate::backlog_cache::BacklogCache;
 use crate::clean::CleanerConfig;
@@ -33,7 +33,7 @@ use crate::tail::TailBudget;
 pub(crate) struct Shared {
     pub(crate) path: PathBuf,
     pub(crate) fs: Arc<dyn Fs>,
-    pub(crate) room: Room,
+    pub(crate) room: FreeSpace,
     pub(crate) ballast: Arc<Ballast>,
     pub(crate) open_files: Arc<OpenFiles>,
     pub(crate) backlog_cache: Arc<BacklogCache>,

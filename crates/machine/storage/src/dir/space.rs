@@ -40,7 +40,7 @@ pub struct DiskSpace {
 
 /// The room on the disk, as last measured.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct FreeSpace {
     reserve: Reserve,
     total_bytes: AtomicU64,
     available_bytes: AtomicU64,
@@ -68,7 +68,7 @@ impl Reserve {
     }
 }
 
-impl Room {
+impl FreeSpace {
     pub(super) fn new(reserve: Reserve) -> Self {
         Self {
             reserve,
@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn users_stop_at_the_reserve_and_the_system_at_half_of_it_and_space_must_come_back_for_good() {
         let fs = SimFs::new(1);
-        let room = Room::new(Reserve::Bytes(1_000));
+        let room = FreeSpace::new(Reserve::Bytes(1_000));
         let admits = |available: u64| {
             fs.set_capacity_bytes(available);
             room.measure(&fs, Path::new("/"));
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn a_write_without_space_counts_until_one_succeeds() {
-        let room = Room::new(Reserve::Bytes(0));
+        let room = FreeSpace::new(Reserve::Bytes(0));
         room.wrote(false);
         assert_eq!((room.admits(true), room.take_change()), (false, Some(true)));
         room.wrote(true);

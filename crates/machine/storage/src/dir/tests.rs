@@ -77,8 +77,6 @@ pub(crate) struct Bench {
     pub(crate) clock: Arc<SimClock>,
     pub(crate) heard: Arc<Heard>,
     pub(crate) options: LogDirOptions,
-    /// With two thirds of the seeds.
-    pub(crate) checkpoint_grows: bool,
 }
 
 impl Bench {
@@ -104,7 +102,7 @@ impl Bench {
                 Arc::clone(&heard) as Arc<dyn LogObserver>,
             )
         };
-        Self { fs, clock, heard, options, checkpoint_grows: !seed.is_multiple_of(3) }
+        Self { fs, clock, heard, options }
     }
 
     pub(crate) fn open(&self) -> LogDir {
@@ -112,11 +110,7 @@ impl Bench {
     }
 
     pub(crate) fn try_open(&self) -> Result<LogDir, OpenError> {
-        let dir = LogDir::open(self.options.clone())?;
-        if self.checkpoint_grows {
-            dir.let_checkpoint_grow();
-        }
-        Ok(dir)
+        LogDir::open(self.options.clone())
     }
 
     /// Lets time pass, and does each second what the dir's threads would.

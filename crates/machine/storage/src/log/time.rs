@@ -231,19 +231,19 @@ pub(crate) struct Unpacking {
     ended: Condvar,
 }
 
-struct Turn<'a>(&'a Unpacking);
+struct UnpackingTurn<'a>(&'a Unpacking);
 
 impl Unpacking {
     /// Waits for a free slot, and holds it until the returned turn is dropped.
-    fn enter(&self) -> Turn<'_> {
+    fn enter(&self) -> UnpackingTurn<'_> {
         let mut running = self.running.lock();
         self.ended.wait_while(&mut running, |running| *running >= UNPACKING_MAX);
         *running += 1;
-        Turn(self)
+        UnpackingTurn(self)
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for UnpackingTurn<'_> {
     fn drop(&mut self) {
         *self.0.running.lock() -= 1;
         self.0.ended.notify_one();

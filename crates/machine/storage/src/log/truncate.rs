@@ -366,8 +366,8 @@ impl Log {
         Ok(())
     }
 
-    pub(super) fn place(&self) -> cut::Place<'_> {
-        cut::Place {
+    pub(super) fn place(&self) -> cut::CutSite<'_> {
+        cut::CutSite {
             fs: &self.shared.fs,
             open_files: &self.shared.open_files,
             folder: &self.folder,

@@ -53,7 +53,7 @@ impl Challenged {
         }
         // The name is then that of a delegation token (KIP-48), and there are none.
         let account = if attributes.any(|one| one.eq_ignore_ascii_case("tokenauth=true")) {
-            accounts.stand_in(&name, mechanism)
+            accounts.decoy(&name, mechanism)
         } else {
             accounts.find(&name, mechanism)
         };

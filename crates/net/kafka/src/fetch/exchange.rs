@@ -6,7 +6,7 @@ use std::time::Instant;
 use thalweg_types::{ErrorCode, IsolationLevel};
 
 use super::sessions::{Lent, NEW_SESSION, NO_SESSION, WITHOUT_SESSION};
-use super::{Call, Session, Sessions};
+use super::{Call, FetchSession, Sessions};
 use crate::messages::fetch::PartitionData;
 use crate::messages::{FetchRequest, FetchResponse};
 
@@ -17,7 +17,7 @@ pub struct Exchange<'a, C: Call>(Kind<'a, C>);
 #[derive(Debug)]
 enum Kind<'a, C: Call> {
     /// Names everything that the client reads, and is answered with everything. `keep_in` is set if the client wants a session.
-    Full { session: Session<C>, by_id: bool, keep_in: Option<&'a Sessions<C>> },
+    Full { session: FetchSession<C>, by_id: bool, keep_in: Option<&'a Sessions<C>> },
     /// The request names only changes, and the response has only the partitions that have changed.
     Incremental(Lent<'a, C>),
 }
@@ -46,7 +46,7 @@ impl<C: Call> Sessions<C> {
             if id != NO_SESSION {
                 self.close(id);
             }
-            let mut session = Session::default();
+            let mut session = FetchSession::default();
             session.update(request, by_id, isolation, fetch_bytes_max);
             let keep_in = (epoch == NEW_SESSION).then_some(self);
             return Ok(Exchange(Kind::Full { session, by_id, keep_in }));
@@ -64,7 +64,7 @@ impl<C: Call> Sessions<C> {
 }
 
 impl<C: Call> Exchange<'_, C> {
-    pub fn session(&mut self) -> &mut Session<C> {
+    pub fn session(&mut self) -> &mut FetchSession<C> {
         match &mut self.0 {
             Kind::Full { session, .. } => session,
             Kind::Incremental(lent) => lent.session(),

@@ -29,7 +29,7 @@ const PART_BYTES: usize = 64 * 1024;
 
 /// The memory of one answer.
 #[derive(Debug, Default)]
-pub struct Lease {
+pub struct AnswerMemory {
     permit: Option<OwnedSemaphorePermit>,
     /// Bytes of pieces whose part the next larger one will carry.
     untied_bytes: usize,
@@ -63,18 +63,18 @@ impl FetchMemory {
     }
 
     /// Takes memory for an answer if there is some at once, and nobody waits for it.
-    pub fn try_take(&self, bytes: usize) -> Option<Lease> {
+    pub fn try_take(&self, bytes: usize) -> Option<AnswerMemory> {
         if bytes == 0 {
-            return Some(Lease::default());
+            return Some(AnswerMemory::default());
         }
         let permits = u32::try_from(bytes.min(self.bytes_max)).unwrap_or(u32::MAX);
         let take = |from: &Arc<Semaphore>| Arc::clone(from).try_acquire_many_owned(permits).ok();
         let express = || (bytes <= ALLOWANCE_MIN_BYTES).then(|| take(&self.express))?;
-        take(&self.bytes).or_else(express).map(Lease::of)
+        take(&self.bytes).or_else(express).map(AnswerMemory::of)
     }
 
     /// Adds to a lease, on the same terms. A small answer that has skipped the queue cannot grow.
-    pub fn try_grow(&self, lease: &mut Lease, bytes: usize) -> bool {
+    pub fn try_grow(&self, lease: &mut AnswerMemory, bytes: usize) -> bool {
         let Some(more) = self.try_take(bytes) else { return false };
         let is_regular = |it: &OwnedSemaphorePermit| Arc::ptr_eq(it.semaphore(), &self.bytes);
         match (&mut lease.permit, more.permit) {
@@ -86,9 +86,9 @@ impl FetchMemory {
     }
 
     /// Takes memory for an answer, waiting in line if there is none.
-    pub async fn take(&self, bytes: usize) -> Lease {
+    pub async fn take(&self, bytes: usize) -> AnswerMemory {
         if bytes == 0 {
-            return Lease::default();
+            return AnswerMemory::default();
         }
         if let Some(lease) = self.try_take(bytes) {
             return lease;
@@ -98,7 +98,7 @@ impl FetchMemory {
         self.waiting.fetch_add(1, Ordering::Relaxed);
         let _waiting = Waiting(&self.waiting);
         let permit = Arc::clone(&self.bytes).acquire_many_owned(permits).await;
-        Lease::of(permit.expect("never closed"))
+        AnswerMemory::of(permit.expect("never closed"))
     }
 }
 
@@ -111,7 +111,7 @@ impl Drop for Waiting<'_> {
     }
 }
 
-impl Lease {
+impl AnswerMemory {
     fn of(permit: OwnedSemaphorePermit) -> Self {
         Self { permit: Some(permit), untied_bytes: 0 }
     }
@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn a_lease_grows_within_the_budget_and_returns_all_of_it() {
         let (memory, mut large, mut small) =
-            (FetchMemory::new(2 * MIB), Lease::default(), Lease::default());
+            (FetchMemory::new(2 * MIB), AnswerMemory::default(), AnswerMemory::default());
         assert_eq!([MIB, MIB, 1].map(|it| memory.try_grow(&mut large, it)), [true, true, false]);
         assert_eq!([1, 1].map(|it| memory.try_grow(&mut small, it)), [true, false]);
         drop(large);

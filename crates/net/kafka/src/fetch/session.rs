@@ -27,7 +27,7 @@ const CALL_PARTITION_BYTES_MAX: usize = 72;
 
 /// The partitions of one client, in the order in which they came.
 #[derive(Debug)]
-pub struct Session<C: Call> {
+pub struct FetchSession<C: Call> {
     /// What is read, partition by partition as in `entries`. Holds no partition between two requests: a session must not keep the
     /// files of a topic that was deleted.
     call: C,
@@ -66,7 +66,7 @@ pub enum Topic {
     Id(Uuid),
 }
 
-impl<C: Call> Default for Session<C> {
+impl<C: Call> Default for FetchSession<C> {
     fn default() -> Self {
         const { assert!(size_of::<C::Partition>() <= CALL_PARTITION_BYTES_MAX) };
         Self {
@@ -79,7 +79,7 @@ impl<C: Call> Default for Session<C> {
     }
 }
 
-impl<C: Call> Session<C> {
+impl<C: Call> FetchSession<C> {
     pub fn partition_count(&self) -> usize {
         self.entries.len()
     }

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use thalweg_env::Random;
 use thalweg_types::ErrorCode;
 
-use super::{Call, Session};
+use super::{Call, FetchSession};
 
 /// A session unused for this long gives way to any other, and one this old to a larger one (Kafka's
 /// `min.incremental.fetch.session.eviction.ms`).
@@ -55,7 +55,7 @@ struct Cache<C: Call> {
 #[derive(Debug)]
 struct Slot<C: Call> {
     /// `None` while it is lent out.
-    session: Option<Session<C>>,
+    session: Option<FetchSession<C>>,
     /// Of the next request.
     epoch: i32,
     by_id: bool,
@@ -71,7 +71,7 @@ pub(super) struct Lent<'a, C: Call> {
     sessions: &'a Sessions<C>,
     id: i32,
     /// Taken only when the session is given back or closed.
-    session: Option<Session<C>>,
+    session: Option<FetchSession<C>>,
 }
 
 impl<C: Call> Sessions<C> {
@@ -81,7 +81,7 @@ impl<C: Call> Sessions<C> {
     }
 
     /// Keeps `session`, whose first answer is about to be sent; returns its id, or [`NO_SESSION`].
-    pub(super) fn keep(&self, mut session: Session<C>, by_id: bool, now: Instant) -> i32 {
+    pub(super) fn keep(&self, mut session: FetchSession<C>, by_id: bool, now: Instant) -> i32 {
         session.release();
         let (partition_count, bytes) = (session.partition_count(), session.bytes());
         let mut cache = self.cache.lock();
@@ -139,7 +139,7 @@ impl<C: Call> Sessions<C> {
     }
 
     /// Takes a session back from a request; that of a slot which has gone meanwhile goes too.
-    fn give_back(&self, id: i32, mut session: Session<C>) {
+    fn give_back(&self, id: i32, mut session: FetchSession<C>) {
         session.release();
         let (partition_count, bytes) = (session.partition_count(), session.bytes());
         let mut cache = self.cache.lock();
@@ -203,7 +203,7 @@ impl<C: Call> Lent<'_, C> {
         self.id
     }
 
-    pub(super) fn session(&mut self) -> &mut Session<C> {
+    pub(super) fn session(&mut self) -> &mut FetchSession<C> {
         self.session.as_mut().expect("taken only by drop and close, which end the loan")
     }
 

@@ -14,7 +14,7 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
 use super::counters::Counters;
-use super::places::{Place, Places};
+use super::places::{ConnectionPermit, Places};
 use super::wire::{ByteStream, UnregisteredWire, Wire};
 use super::{Accepted, Entrance};
 
@@ -111,7 +111,7 @@ impl Acceptor {
         entrance: &Arc<Entrance>,
         wire: UnregisteredWire,
         peer: SocketAddr,
-        place: Place,
+        place: ConnectionPermit,
     ) {
         let earlier = self.accepted_count.fetch_add(1, Ordering::Relaxed);
         let turn = usize::try_from(earlier).unwrap_or_default() % self.queues.len().max(1);

@@ -32,7 +32,7 @@ use super::frames::Frames;
 use super::memory::{Granted, Share, UNCOUNTED_BYTES_MAX};
 use super::opening::{Opened, open};
 use super::requests::{self, Client, Parsed, Question, Refused, escaped};
-use super::session::Session;
+use super::session::SaslSession;
 use super::unsent::{UnsentShare, has_small_answer};
 use super::wire::Wire;
 use super::write_queue::WriteQueue;
@@ -61,7 +61,7 @@ struct Connection {
     /// `None` on a listener without a policy.
     listed: Option<RosterEntry>,
     /// `None` on a listener without SASL.
-    session: Option<Box<Session>>,
+    session: Option<Box<SaslSession>>,
     /// `None` while the cluster has no quota.
     throttling: Option<Box<Throttling>>,
     frames: Frames,
@@ -169,7 +169,7 @@ pub(super) async fn serve(
     };
     let Some(Opened { wire, peer, caller, session }) = opened else { return };
     let idle_at = Instant::now() + shared.options.idle_timeout;
-    let login_by = session.as_deref().and_then(Session::deadline);
+    let login_by = session.as_deref().and_then(SaslSession::deadline);
     let span = tracing::debug_span!(
         "kafka",
         %peer,

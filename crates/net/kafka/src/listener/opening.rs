@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use thalweg_types::Caller;
 
-use super::places::Place;
-use super::session::Session;
+use super::places::ConnectionPermit;
+use super::session::SaslSession;
 use super::wire::Wire;
 use super::{Counters, Entrance};
 use crate::throttle::Quotas;
@@ -19,7 +19,7 @@ pub(super) struct Opened {
     pub(super) peer: SocketAddr,
     pub(super) caller: Arc<Caller>,
     /// `None` on a listener without SASL.
-    pub(super) session: Option<Box<Session>>,
+    pub(super) session: Option<Box<SaslSession>>,
 }
 
 /// `None` if the connection is refused, which has been counted or logged.
@@ -27,7 +27,7 @@ pub(super) async fn open(
     entrance: &Entrance,
     mut wire: Wire,
     mut peer: SocketAddr,
-    place: &mut Place,
+    place: &mut ConnectionPermit,
     counters: &Counters,
     quotas: Option<&dyn Quotas>,
 ) -> Option<Opened> {
@@ -54,7 +54,7 @@ pub(super) async fn open(
     }
     let caller = Arc::new(caller);
     let session = authenticator.zip(stranger).map(|(authenticator, stranger)| {
-        Box::new(Session::new(authenticator.clone(), Arc::clone(&caller), stranger))
+        Box::new(SaslSession::new(authenticator.clone(), Arc::clone(&caller), stranger))
     });
     Some(Opened { wire, peer, caller, session })
 }

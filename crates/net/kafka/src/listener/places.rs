@@ -18,7 +18,7 @@ pub(super) struct Places {
 
 /// An open connection, counted for as long as this lives.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct ConnectionPermit {
     _open: OpenConnection,
     ip: Option<IpAddr>,
     all: Places,
@@ -30,19 +30,19 @@ impl Places {
     }
 
     /// A place for a connection from `ip`; `None`, counted, when all that it may have are taken.
-    pub(super) fn take(&self, ip: IpAddr, counters: &Arc<Counters>) -> Option<Place> {
+    pub(super) fn take(&self, ip: IpAddr, counters: &Arc<Counters>) -> Option<ConnectionPermit> {
         let mut place = self.take_unassigned(counters)?;
         place.assign(ip, counters).map(|()| place)
     }
 
     /// The same before the client's address is known.
-    pub(super) fn take_unassigned(&self, counters: &Arc<Counters>) -> Option<Place> {
+    pub(super) fn take_unassigned(&self, counters: &Arc<Counters>) -> Option<ConnectionPermit> {
         let open = counters.open_connection(self.total_max)?;
-        Some(Place { _open: open, ip: None, all: self.clone() })
+        Some(ConnectionPermit { _open: open, ip: None, all: self.clone() })
     }
 }
 
-impl Place {
+impl ConnectionPermit {
     /// Counts an unassigned place for `ip`; `None`, counted, when that has all its places.
     pub(super) fn assign(&mut self, ip: IpAddr, counters: &Counters) -> Option<()> {
         // The same machine, whichever way it is written.
@@ -59,7 +59,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         let Some(ip) = self.ip else { return };
         let mut by_ip = self.all.by_ip.lock();

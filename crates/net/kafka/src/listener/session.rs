@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use super::requests::Question;
 use crate::messages::{ApiKey, Response, SaslAuthenticateResponse, SaslHandshakeResponse};
 
-pub(super) struct Session {
+pub(super) struct SaslSession {
     authenticator: Authenticator,
     /// The connection's caller before any authentication.
     connected: Arc<Caller>,
@@ -68,7 +68,7 @@ pub(super) enum Forbidden {
     Expired,
 }
 
-impl Session {
+impl SaslSession {
     pub(super) fn new(
         authenticator: Authenticator,
         connected: Arc<Caller>,
@@ -231,7 +231,7 @@ mod tests {
         let policy = Policy::new(authenticator.clone()).with_login(4);
         let stranger = policy.admit(None).unwrap().unwrap();
         let deadline = stranger.deadline();
-        let session = Session::new(authenticator, Arc::new(Caller::local()), stranger);
+        let session = SaslSession::new(authenticator, Arc::new(Caller::local()), stranger);
         for key in [ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate] {
             assert!(session.admit(Some(key), deadline - Duration::from_millis(1)).is_ok());
             assert!(matches!(session.admit(Some(key), deadline), Err(Forbidden::Late)));

@@ -9,7 +9,7 @@ use thalweg_types::{
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 
-use super::{Error, LeaderHint, MESSAGE_BYTES_MAX, NODE_AWAY, RecordError, codes, cut};
+use super::{Error, LeaderHint, MESSAGE_BYTES_MAX, RecordError, codes, cut};
 
 /// Names the type inside the `Any`, as protobuf's convention wants it.
 const DETAIL_TYPE_URL: &str = "type.googleapis.com/thalweg.common.v1.ErrorDetail";
@@ -182,8 +182,7 @@ impl Error {
         Self {
             code,
             outcome,
-            // Nodes up to release 0.4.0 do not always set the flag for this code.
-            retriable: detail.retriable || code == NODE_AWAY,
+            retriable: detail.retriable,
             message,
             status: None,
             leader,

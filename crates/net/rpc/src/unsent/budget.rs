@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use thalweg_invariants::{Mutant, mutant};
 use tokio::sync::Notify;
 
-use super::line::{Line, Ticket};
+use super::line::{CallLine, Ticket};
 use super::per_user::PerUser;
 
 /// Cheap to clone.
@@ -63,7 +63,7 @@ pub(super) struct Account {
     pool: Arc<Pool>,
     own: Use,
     /// Only the first call of a line is woken when memory is freed. Risky messages have their own line, so that they hold up no others.
-    lines: [Line; 2],
+    lines: [CallLine; 2],
 }
 
 #[derive(Debug, Default)]
@@ -196,7 +196,7 @@ impl Account {
         bytes - bytes.div_ceil(own_parts + 1)
     }
 
-    fn line(&self, level: Level) -> &Line {
+    fn line(&self, level: Level) -> &CallLine {
         &self.lines[usize::from(level == Level::Full)]
     }
 }

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 static NUMBERS: AtomicU64 = AtomicU64::new(0);
 
 #[derive(Debug, Default)]
-pub(super) struct Line(Mutex<State>);
+pub(super) struct CallLine(Mutex<State>);
 
 /// One call's place in any line. It outlasts a wait that is given up.
 #[derive(Debug, Default)]
@@ -29,8 +29,8 @@ pub(super) struct Ticket {
 }
 
 /// A call in the line. When it is dropped at the front, the next one gets there.
-pub(super) struct Place<'a> {
-    line: &'a Line,
+pub(super) struct CallTicket<'a> {
+    line: &'a CallLine,
     age: u64,
     since: u64,
 }
@@ -44,15 +44,15 @@ struct State {
     turn: u8,
 }
 
-impl Line {
+impl CallLine {
     pub(super) fn is_empty(&self) -> bool {
         self.0.lock().front.is_none()
     }
 
-    pub(super) async fn front(&self, ticket: &mut Ticket) -> Place<'_> {
+    pub(super) async fn front(&self, ticket: &mut Ticket) -> CallTicket<'_> {
         let since = *ticket.since.get_or_insert_with(|| NUMBERS.fetch_add(1, Relaxed));
         let age = *ticket.age.get_or_insert(since);
-        let place = Place { line: self, age, since };
+        let place = CallTicket { line: self, age, since };
         poll_fn(|context| {
             let mut state = self.0.lock();
             if *state.front.get_or_insert(age) == age {
@@ -67,7 +67,7 @@ impl Line {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for CallTicket<'_> {
     fn drop(&mut self) {
         let mut state = self.line.0.lock();
         state.by_age.remove(&self.age);
@@ -97,7 +97,7 @@ mod tests {
 
     /// Five calls wait. `returns` tells whether one that was served joins the line again at once.
     fn order(turns: usize, gives_up: Option<usize>, returns: impl Fn(usize) -> bool) -> Vec<usize> {
-        let line = &Line::default();
+        let line = &CallLine::default();
         let join = |number, mut ticket: Ticket| {
             let mut call = Box::pin(async move { (line.front(&mut ticket).await, ticket) });
             assert!((&mut call).now_or_never().is_none());

@@ -45,7 +45,7 @@ pub struct Outlet(Arc<Inner>);
 
 /// The memory of a message that is being made, or that waits to be sent.
 #[derive(Debug)]
-pub struct Lease {
+pub struct MessageMemory {
     outlet: Outlet,
     bytes: usize,
 }
@@ -147,7 +147,7 @@ impl Outlet {
     }
 
     /// The memory for a message of up to `wanted_bytes`, whose first record takes `first_bytes`. `None`: the call has to wait for it.
-    pub fn try_lease(&self, first_bytes: usize, wanted_bytes: usize) -> Option<Lease> {
+    pub fn try_lease(&self, first_bytes: usize, wanted_bytes: usize) -> Option<MessageMemory> {
         let most = wanted_bytes.max(first_bytes);
         let is_short = |it: &&Account| most > UNCOUNTED_BYTES && !it.allows(most, Level::Plenty);
         let Some(account) = self.account().filter(is_short) else { return Some(self.lease(most)) };
@@ -156,7 +156,7 @@ impl Outlet {
     }
 
     /// Waits in line for what [`Self::try_lease`] has refused. The future may be dropped: the call's next wait has the same place.
-    pub async fn wait_for_lease(&self, first_bytes: usize, wanted_bytes: usize) -> Lease {
+    pub async fn wait_for_lease(&self, first_bytes: usize, wanted_bytes: usize) -> MessageMemory {
         let Some(account) = self.account() else { return self.lease(first_bytes) };
         let (bytes, level) = self.plan(account, first_bytes, wanted_bytes);
         account.wait(&mut *self.0.ticket.lock().await, bytes, level, || self.lease(bytes)).await
@@ -170,8 +170,8 @@ impl Outlet {
     }
 
     /// Counts bytes that exist already, whether or not there is room for them.
-    pub fn lease(&self, bytes: usize) -> Lease {
-        let mut lease = Lease { outlet: self.clone(), bytes: 0 };
+    pub fn lease(&self, bytes: usize) -> MessageMemory {
+        let mut lease = MessageMemory { outlet: self.clone(), bytes: 0 };
         lease.resize(bytes);
         lease
     }
@@ -331,7 +331,7 @@ impl Drop for Inner {
     }
 }
 
-impl Lease {
+impl MessageMemory {
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -345,7 +345,7 @@ impl Lease {
     }
 }
 
-impl Drop for Lease {
+impl Drop for MessageMemory {
     fn drop(&mut self) {
         self.resize(0);
     }

@@ -103,7 +103,7 @@ impl Link {
         let names = match purpose.pattern {
             Some(pattern) => {
                 let (listed, view) = topic::listed(&server, false).await?;
-                server.tell_gap(view, UNMATCHED).await;
+                server.tell_gap(view, UNMATCHED);
                 matching(pattern, listed.into_iter().map(|it| it.name))?
             }
             None => purpose.topics.to_vec(),

@@ -9,14 +9,9 @@ use thalweg_types::access::{ResourceType, Right};
 use super::{Failure, Server};
 
 impl Server {
-    /// Says which `things` a list with this view lacks, if any.
-    pub(crate) async fn gap(&self, view: View, things: &str) -> Option<String> {
-        view.settled(&mut self.security()).await.gap(things)
-    }
-
-    /// Prints the [gap](Self::gap) on standard error, so that scripts can still read the rest.
-    pub(crate) async fn tell_gap(&self, view: View, things: &str) {
-        if let Some(gap) = self.gap(view, things).await {
+    /// Prints the [gap](View::gap) on standard error, so that scripts can still read the rest.
+    pub(crate) fn tell_gap(&self, view: View, things: &str) {
+        if let Some(gap) = view.gap(things) {
             eprintln!("thalweg: {gap}");
         }
     }

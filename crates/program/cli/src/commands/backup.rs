@@ -91,7 +91,7 @@ async fn now(server: &Server, format: OutputFormat) -> Result<(), Failure> {
     let lines: Vec<_> = [first].into_iter().chain(gap_lines(&gaps)).collect();
     let Coverage { untiered, view, has_no_records } = coverage;
     let untiered = view.map(|_| untiered);
-    let facts = json!({ "backup": facts(&backup), "gaps": gaps, "untiered_topics": untiered, "filtered": view.and_then(View::filtered) });
+    let facts = json!({ "backup": facts(&backup), "gaps": gaps, "untiered_topics": untiered, "filtered": view.map(View::is_filtered) });
     write(format, &facts, &lines.join("\n"))?;
     if has_no_records {
         return Err(Failure::Incomplete(format!(
@@ -99,7 +99,7 @@ async fn now(server: &Server, format: OutputFormat) -> Result<(), Failure> {
         )));
     }
     let gap = match view {
-        Some(view) => server.gap(view, "topics").await,
+        Some(view) => view.gap("topics"),
         None => Some("the topics could not be listed".to_owned()),
     };
     if let Some(gap) = gap {

@@ -8,7 +8,6 @@ mod features;
 mod fit;
 mod log_dirs;
 mod nodes;
-mod older;
 mod reassign;
 mod rebalance;
 mod recover;
@@ -196,7 +195,7 @@ async fn leaderless(server: &Server) -> Result<Vec<proto::TopicPartition>, Failu
             });
         }
     }
-    if let Some(gap) = server.gap(view, "topics").await
+    if let Some(gap) = view.gap("topics")
         && describe(server).await?.partitions.unwrap_or_default().without_leader as usize
             > found.len()
     {

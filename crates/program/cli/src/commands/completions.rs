@@ -22,7 +22,7 @@ use std::io::Write as _;
 
 use thalweg_notation::hidden::is_hidden;
 
-use self::line::Line;
+use self::line::CommandLine;
 use self::slot::Slot;
 use crate::pipes::Stdout;
 
@@ -50,7 +50,7 @@ pub(crate) fn answer_script() -> bool {
 
 fn answer(arguments: &[String]) -> Option<String> {
     let [shell, before, whole, replaced @ ..] = arguments else { return None };
-    let line = Line::parse(before, whole.strip_prefix(before.as_str())?)?;
+    let line = CommandLine::parse(before, whole.strip_prefix(before.as_str())?)?;
     let slot = Slot::at_cursor(&line)?;
     let suffix = slot.kind.suffix();
     // Such as `--topic=`.

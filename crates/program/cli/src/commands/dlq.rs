@@ -34,7 +34,7 @@ const VALUE_COLUMN: usize = 60;
 
 /// The bytes stay as they are, so that `produce` can write the line again.
 #[derive(Serialize)]
-struct Line<'a> {
+struct LetterRow<'a> {
     #[serde(flatten)]
     record: Written<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -150,7 +150,7 @@ async fn show(server: &Server, mut pending: Pending<'_, Server>) -> Result<(), F
                 eprintln!("thalweg: {}", letter.missing());
                 continue;
             };
-            let line = serde_json::to_string(&Line {
+            let line = serde_json::to_string(&LetterRow {
                 record: Shown::from(&record).as_json(&letter.origin.topic, letter.origin.partition),
                 decoded_key: json_of(decoded.key.as_ref()),
                 decoded_value: json_of(decoded.value.as_ref()),

@@ -117,7 +117,7 @@ async fn all_pages(
         groups,
         unreached,
         next_page_token: String::new(),
-        filtered: view.filtered(),
+        filtered: Some(view.is_filtered()),
     })
 }
 
@@ -128,7 +128,7 @@ pub(super) async fn reading(
     topics: &BTreeSet<String>,
 ) -> Result<Vec<String>, Failure> {
     let listed = listed(server, &[], types).await?;
-    server.tell_gap(View::of(listed.filtered), "groups").await;
+    server.tell_gap(View::of(listed.filtered), "groups");
     let ids: Vec<_> = listed.groups.into_iter().map(|group| group.group_id).collect();
     let lags = lag::of(server, &ids, true).await?.into_iter();
     Ok(lags
@@ -144,7 +144,7 @@ async fn list(
     format: OutputFormat,
 ) -> Result<(), Failure> {
     let listed = listed(server, states, types).await?;
-    server.tell_gap(View::of(listed.filtered), "groups").await;
+    server.tell_gap(View::of(listed.filtered), "groups");
     let groups = &listed.groups;
     let facts: Vec<_> = groups
         .iter()
@@ -273,7 +273,7 @@ async fn diagnose(
     let response =
         server.admin().diagnose_group(request).await.map_err(|status| server.failed(status))?;
     let answer = response.into_inner();
-    lag::tell_gaps(server, answer.lag.as_slice()).await;
+    lag::tell_gaps(answer.lag.as_slice());
     let found: Vec<_> = answer
         .diagnoses
         .iter()

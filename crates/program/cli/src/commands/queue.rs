@@ -47,10 +47,10 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Queue) -> Result<(), Fai
 
 async fn list(server: &Server, format: OutputFormat) -> Result<(), Failure> {
     let listed = group::listed(server, &[], &[Type::Share]).await?;
-    server.tell_gap(View::of(listed.filtered), "groups").await;
+    server.tell_gap(View::of(listed.filtered), "groups");
     let ids: Vec<_> = listed.groups.into_iter().map(|group| group.group_id).collect();
     let lags = lag::of(server, &ids, false).await?;
-    lag::tell_gaps(server, &lags).await;
+    lag::tell_gaps(&lags);
     let (mut summaries, mut failed) = (Vec::new(), 0);
     for lag in &lags {
         match Summary::of(server, lag).await {
@@ -70,7 +70,7 @@ async fn list(server: &Server, format: OutputFormat) -> Result<(), Failure> {
 async fn describe(server: &Server, name: String, format: OutputFormat) -> Result<(), Failure> {
     let lag = lag::of(server, std::slice::from_ref(&name), false).await?.pop().unwrap_or_default();
     let summary = Summary::of(server, &lag).await?;
-    lag::tell_gaps(server, std::slice::from_ref(&lag)).await;
+    lag::tell_gaps(std::slice::from_ref(&lag));
     let mut configs = configs(server, Resource::Group(name)).await?;
     configs.retain(|it| is_queue_config(&it.name));
     let partitions = lag.partitions.iter().map(|row| (row, Jobs::of([row])));

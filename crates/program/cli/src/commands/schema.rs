@@ -118,7 +118,7 @@ async fn subjects(
     let request = proto::ListSubjectsRequest { prefix: String::new(), include_deleted };
     let (mut facts, mut rows) = (Vec::new(), Vec::new());
     let listed = server.answer(server.registry().list_subjects(request).await)?;
-    server.tell_gap(View::of(listed.filtered), "subjects").await;
+    server.tell_gap(View::of(listed.filtered), "subjects");
     for subject in listed.subjects {
         let proto::Subject { name, version_count, version, id, format, level, deleted } = subject;
         facts.push(json!({

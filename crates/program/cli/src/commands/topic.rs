@@ -188,7 +188,7 @@ async fn delete_records(
     format: OutputFormat,
 ) -> Result<(), Failure> {
     let topic = request.topic.clone();
-    let readers = Readers::of(&mut server.admin(), &mut server.security(), &topic).await;
+    let readers = Readers::of(&mut server.admin(), &topic).await;
     let response = server.answer(server.admin().delete_records(request).await)?;
     warn_of_losses(&readers, &response.partitions);
     let answers = response.partitions.into_iter().map(|deleted| {
@@ -245,7 +245,7 @@ async fn add_partitions(
         .collect();
     write_answers(format, &answers)?;
     eprintln!("warning: {}", growth::KEYS_MOVE);
-    let risks = growth::Risks::of(&mut server.admin(), &mut server.security(), name.as_str()).await;
+    let risks = growth::Risks::of(&mut server.admin(), name.as_str()).await;
     for warning in risks.warnings(super::group::names::shown) {
         eprintln!("warning: {warning}");
     }
@@ -285,7 +285,7 @@ pub(crate) async fn listed(
 
 async fn list(server: &Server, internal: bool, format: OutputFormat) -> Result<(), Failure> {
     let (topics, view) = listed(server, internal).await?;
-    server.tell_gap(view, "topics").await;
+    server.tell_gap(view, "topics");
     let facts: Vec<_> = topics
         .iter()
         .map(|topic| {

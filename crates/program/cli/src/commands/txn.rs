@@ -36,7 +36,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Txn) -> Result<(), Failu
 
 async fn list(server: &Server, states: &[State], format: OutputFormat) -> Result<(), Failure> {
     let listed = listed(server, states).await?;
-    server.tell_gap(View::of(listed.filtered), "transactional ids").await;
+    server.tell_gap(View::of(listed.filtered), "transactional ids");
     let facts = listed.transactions.iter().map(|one| {
         json!({
             "transactional_id": one.transactional_id,
@@ -73,7 +73,10 @@ async fn listed(
             all.unreached = page.unreached;
         }
         if page.next_page_token.is_empty() {
-            return Ok(proto::ListTransactionsResponse { filtered: view.filtered(), ..all });
+            return Ok(proto::ListTransactionsResponse {
+                filtered: Some(view.is_filtered()),
+                ..all
+            });
         }
         if page.next_page_token == request.page_token {
             let message = "the server returned the same page of transactions twice";
@@ -102,7 +105,7 @@ async fn describe(server: &Server, ids: &[String], format: OutputFormat) -> Resu
         output::write(format, &facts, &HEADING, known.iter().flat_map(rows).collect())?;
     }
     let view = known.iter().map(|it| View::of(it.filtered)).max().unwrap_or_default();
-    server.tell_gap(view, "partitions of the transactions").await;
+    server.tell_gap(view, "partitions of the transactions");
     let mut is_whole = true;
     for one in known.iter().flat_map(|transaction| &transaction.partitions) {
         if let Some(error) = one.error.clone() {

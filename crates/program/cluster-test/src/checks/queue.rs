@@ -9,13 +9,11 @@ use crate::names::Part;
 use crate::records::{Fetched, Protocol, Sample, read};
 use crate::run::Run;
 use crate::step::{BROKER, COORDINATOR, Fault, Problem};
-use crate::survey::QUEUES;
 
 /// More than a sample has, so that a record which comes twice is seen.
 const TAKEN_MAX: u32 = 100;
 
 pub(super) async fn check(run: &Run<'_>) -> Result<(), Problem> {
-    run.cluster.require(QUEUES)?;
     await_coordinator(run).await?;
     let (name, place) = (run.names.of(Part::Queue), run.names.place(Part::Queue, 0));
     let sample = Sample::write(run, Protocol::Kafka, BROKER, &place).await?;

@@ -12,7 +12,6 @@ use crate::records::write::Writer;
 use crate::records::{Protocol, read};
 use crate::run::Run;
 use crate::step::{BROKER, Fault, GATEWAY, Problem};
-use crate::survey::REGISTRY;
 
 /// The same in every run. The registry remembers the id of a deleted schema, so a new schema in each run would slowly fill it.
 const SCHEMA: &str = r#"{"type":"record","name":"ClusterTest","namespace":"thalweg","fields":[{"name":"text","type":"string"},{"name":"number","type":"long"}]}"#;
@@ -20,7 +19,6 @@ const SCHEMA: &str = r#"{"type":"record","name":"ClusterTest","namespace":"thalw
 const JSON: &str = r#"{"text":"a record of thalweg cluster test","number":42}"#;
 
 pub(super) async fn check(run: &Run<'_>) -> Result<(), Problem> {
-    run.cluster.require(REGISTRY)?;
     let (subject, place) = (run.names.subject(), run.names.place(Part::Schema, 0));
     let look_up = async || mode(run, &subject).await;
     let mode = run.steps.retried(BROKER, "read the registry", look_up).await?;

@@ -17,7 +17,6 @@ use crate::records::write::{self, Writer};
 use crate::records::{self, Fetched, Protocol, read};
 use crate::run::Run;
 use crate::step::{BROKER, COORDINATOR, Fault, Problem};
-use crate::survey::TRANSACTIONS;
 
 pub(crate) const PARTITIONS: [i32; 2] = [0, 1];
 
@@ -25,7 +24,6 @@ const INSIDE: &str = "inside the transaction";
 const AFTER: &str = "after the transaction";
 
 pub(super) async fn check(run: &Run<'_>, ending: Ending) -> Result<(), Problem> {
-    run.cluster.require(TRANSACTIONS)?;
     await_coordinator(run).await?;
     let part = if ending == Ending::Committed { Part::Committed } else { Part::Aborted };
     let (id, places) = (run.names.of(part), PARTITIONS.map(|index| run.names.place(part, index)));

@@ -21,7 +21,7 @@ pub(super) struct Writers<'a> {
     by_grpc: Writer,
     by_kafka: Writer,
     /// `None` if the cluster lacks them.
-    request_ids: Option<&'a RequestIds>,
+    request_ids: &'a RequestIds,
 }
 
 impl<'a> Writers<'a> {
@@ -29,7 +29,7 @@ impl<'a> Writers<'a> {
         run: &'a Run<'a>,
         stop: &'a Steps,
         plan: &'a Plan,
-        request_ids: Option<&'a RequestIds>,
+        request_ids: &'a RequestIds,
     ) -> Result<Self, Problem> {
         let by_grpc = Writer::open(run, Protocol::Grpc).await?;
         let by_kafka = Writer::open(run, Protocol::Kafka).await?;
@@ -80,7 +80,7 @@ impl<'a> Writers<'a> {
         let (place, begun) = (ledger.borrow().place.clone(), self.clock.now());
         let values = ledger.borrow_mut().begin(count, begun);
         // Every second partition of those that gRPC writes uses request ids in place of sequence numbers.
-        let written = match self.request_ids.filter(|_| place.partition % 4 == 2) {
+        let written = match (place.partition % 4 == 2).then_some(self.request_ids) {
             Some(request_ids) => request_ids.write(self.run, &place, &values).await,
             None => writer.write(self.run, BROKER, &place, &values).await,
         };

@@ -13,9 +13,6 @@ use crate::limits::{OPEN_FILES_ENOUGH, SPACE_LITTLE_PERCENT, SPACE_SCARCE_PERCEN
 /// As DescribeCluster names them. All other listeners speak the Kafka protocol.
 const GRPC_LISTENERS: [&str; 2] = ["internal", "public"];
 
-/// The end of the version of the partly optimised program that `make up` built in release 0.4.0.
-const QUICK: &str = "+quick";
-
 pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     presence(facts, findings);
     degraded(facts, findings);
@@ -253,17 +250,9 @@ fn versions(facts: &Facts, findings: &mut Vec<Finding>) {
     let told = facts.storage.brokers.iter().filter(|broker| broker.error.is_none());
     let brokers = told.map(|broker| (&*broker.version, format!("broker {}", broker.node_id)));
     let nodes = Vec::from_iter(brokers.chain([(&*facts.storage.version, "the gateway".into())]));
-    if nodes.iter().any(|(version, _)| version.ends_with(QUICK)) {
-        findings.push(Finding::note(
-            "build",
-            "a node runs the quick build of 0.4.0, in which only the path of records is optimised",
-            "upgrade it, because later versions are fully optimised; with Compose, `make image` and then `make up RELEASE=1` restart all nodes on the new version",
-        ));
-    }
-    // The two builds of one version work together.
     let mut all = BTreeMap::<_, Vec<_>>::new();
     for (version, node) in nodes.into_iter().filter(|(version, _)| !version.is_empty()) {
-        all.entry(version.trim_end_matches(QUICK)).or_default().push(node);
+        all.entry(version).or_default().push(node);
     }
     let each = all.iter().map(|(version, nodes)| format!("{version} ({})", named(nodes)));
     findings.push(match &Vec::from_iter(all.keys())[..] {

@@ -386,7 +386,6 @@ fn failed_compaction_is_reported_for_each_replica_and_a_missing_level_once() {
         troubles(&facts)
     };
     assert_eq!(everywhere(proto::CompactionState::DiskFull), [(ERROR, "compaction"); 3]);
-    assert_eq!(everywhere(proto::CompactionState::NeedsFeatureLevel), [(WARNING, "compaction")]);
 }
 
 #[test]
@@ -477,16 +476,6 @@ fn each_of_several_versions_is_named_with_its_nodes() {
 }
 
 #[test]
-fn a_quick_build_is_noted_and_is_no_other_version() {
-    let is_noted = |facts: &Facts| judge(facts).iter().any(|finding| finding.check == "build");
-    let mut facts = well();
-    assert!(!is_noted(&facts));
-    facts.storage.brokers[1].version = "1.0.0+quick".to_owned();
-    assert!(is_noted(&facts));
-    assert_eq!(troubles(&facts), []);
-}
-
-#[test]
 fn a_mirror_topic_is_named_when_it_halts_drains_for_long_or_has_an_old_recovery_point() {
     use thalweg_proto::mirror::v1::{
         DescribeMirrorsResponse, Halt, HaltCause, Link, MirrorTopic, State,
@@ -551,7 +540,7 @@ fn hidden_topics_are_not_called_well_and_their_partitions_still_count() {
     };
     let (unseen, fine) = (("permissions", WARNING), ("partitions", Severity::Ok));
     assert_eq!(found(View::Whole, 0, 0), [fine]);
-    assert_eq!(found(View::Unknown, 0, 0), [unseen, fine]);
+    assert_eq!(found(View::Filtered, 0, 0), [unseen, fine]);
     assert_eq!(found(View::Filtered, 1, 0), [unseen, ("offline", ERROR)]);
     assert_eq!(found(View::Filtered, 0, 1), [unseen, ("under-replicated", WARNING)]);
 }

@@ -38,8 +38,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     }
     found.extend(overdue.values().filter_map(|parts| late(parts)));
     found.extend(blocking::gaps(listed).map(|gaps| unchecked(&gaps)));
-    // If the gateway does not say, it is as uncertain as for the topics.
-    let view = listed.filtered.map_or(facts.view, |it| View::of(Some(it)));
+    let view = View::of(listed.filtered);
     found.extend(view.gap(blocking::HIDDEN).map(|gap| {
         let advice =
             "run this as a user with Read on every topic and Describe on every transactional id";

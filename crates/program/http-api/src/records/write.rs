@@ -17,7 +17,7 @@ use super::fates::{Called, Fate, Fates};
 use super::input::{Input, SHAPES};
 use super::versions;
 use crate::heed::Heed;
-use crate::limits::Place;
+use crate::limits::RequestPermit;
 use crate::media::{self, ContentType};
 use crate::problem::Problem;
 use crate::query::{self, Query};
@@ -131,7 +131,7 @@ pub(super) fn request(topic: &str, query: &mut Query) -> Result<ProduceRequest, 
 }
 
 pub(super) fn respond(
-    place: Place,
+    place: RequestPermit,
     media_type: &'static str,
     status: StatusCode,
     answer: &impl Serialize,

@@ -16,9 +16,7 @@ use super::{Chosen, Done, Run, again, refuse_all, unchanged};
 use crate::groups::{Moves, at_once, queue_notes, sync_command};
 use crate::logs::Logs;
 use crate::round::{Round, check_unheld_by};
-use crate::topics::{
-    Changes, RAISE_LEVEL, check_linked, check_unhalted, here, names, too_few_partitions,
-};
+use crate::topics::{Changes, check_linked, check_unhalted, here, names, too_few_partitions};
 use crate::{Clusters, Error};
 
 /// For a source that is not known to copy this cluster, but may.
@@ -95,7 +93,7 @@ impl Clusters {
             }
         }
         if !run.is_dry {
-            self.make(&survey, changes).await?;
+            self.make(changes).await?;
             let undo = if demotion.by(&[Route::WayBack]).is_empty() { "--force" } else { "--back" };
             demotion.complete(run).await.map_err(|error| {
                 error.advising(format_args!("the topics stay read-only here. Repeat this command, or take them back with `thalweg mirror promote {undo}`"))
@@ -219,7 +217,7 @@ impl<'a> Demotion<'a> {
         let clusters = self.clusters;
         let all = Vec::from_iter(self.topics.iter().map(|(topic, _)| *topic));
         let open = Vec::from_iter(all.iter().copied().filter(|it| {
-            (loss == Loss::None || (loss == Loss::Unsent && survey.records_owners))
+            matches!(loss, Loss::None | Loss::Unsent)
                 && !it.is(|it| it.state != MirrorState::Promoted)
         }));
         let have_history = run
@@ -232,9 +230,6 @@ impl<'a> Demotion<'a> {
         let mut changes = Changes::default();
         for topic in &all {
             let (name, keeps) = (&topic.name, keeping.contains(&topic.name));
-            if keeps && !survey.records_owners {
-                return Err(history_at_risk(topic));
-            }
             self.notes.extend(keeps.then(|| format!(
                 "topic {name} keeps its own retention and log start, because the source keeps less; `thalweg mirror demote FILE {name} --drop-history --accept-data-loss` makes them follow"
             )));
@@ -291,7 +286,7 @@ impl<'a> Demotion<'a> {
                 if let Some(id) = clusters.apply(Direction::Back, &returned.moves).await?.first() {
                     return Err(Error::new(format!("group {id} has just started at the source")));
                 }
-                clusters.make(&survey, std::mem::take(&mut returned.changes)).await?;
+                clusters.make(std::mem::take(&mut returned.changes)).await?;
             }
             Ok(returned.obstacles.clone())
         });
@@ -460,13 +455,6 @@ pub(super) fn with_unpromoted<'a>(survey: &'a Survey, lost: &[&'a Topic]) -> Vec
     let is_unpromoted = |topic: &&Topic| topic.is(|it| it.state != MirrorState::Promoted);
     let others = survey.topics.values().filter(is_unpromoted).filter(|_| !lost.is_empty());
     others.chain(lost.iter().copied()).collect()
-}
-
-pub(super) fn history_at_risk(topic: &Topic) -> Error {
-    Error::refusal(format!(
-        "topic {} would lose records that the source does not keep; {RAISE_LEVEL} to keep them",
-        topic.name
-    ))
 }
 
 fn check_topic(topic: &Topic, route: Route) -> Result<(), Error> {

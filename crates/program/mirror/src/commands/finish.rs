@@ -82,7 +82,7 @@ impl Clusters {
                 notes.extend(imported.unwrap_or_else(|error| vec![error.message]));
                 changes.owners.extend(owners.change(Owned::Registry, Some(Owner::Here)));
             }
-            changes.make(&*self.target, view.records_owners).await?;
+            changes.make(&*self.target).await?;
             if names.iter().filter_map(mirror).any(|it| it.writes_back) {
                 run.outlast_copiers().await;
             }

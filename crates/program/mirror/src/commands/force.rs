@@ -76,7 +76,7 @@ pub async fn force(
             [Owned::Rights].into_iter().chain(setup.has_registry().then_some(Owned::Registry));
         changes.owners.extend(owned.filter_map(|it| owners.change(it, Some(Owner::Here))));
     }
-    changes.make(target, view.records_owners).await?;
+    changes.make(target).await?;
     let note = if others_follow {
         Some(
             "other topics are still copied, so the schema registry and the ACLs stay with their owner",

@@ -9,7 +9,7 @@ use thalweg_metadata_core::{MirrorChange, MirrorState};
 use thalweg_mirror_core::survey::{Pause, Survey, TargetView, Topic};
 use thalweg_types::{Offset, TopicPartition};
 
-use super::demote::{history_at_risk, returned_owners, with_unpromoted};
+use super::demote::{returned_owners, with_unpromoted};
 use super::{Chosen, Done, Run};
 use crate::groups::at_once;
 use crate::topics::{Changes, here, names};
@@ -74,9 +74,6 @@ impl Clusters {
         let mut changes = Changes::default();
         for (topic, keeps) in topics.iter().zip(self.have_history(&topics).await?) {
             let Some(mirror) = topic.mirror() else { continue };
-            if keeps && !survey.records_owners {
-                return Err(history_at_risk(topic));
-            }
             let first = (mirror.state == MirrorState::Demoted).then_some(MirrorChange::Force);
             let finish = mirror.writes_back.then_some(MirrorChange::Finish);
             let steps =
@@ -84,7 +81,7 @@ impl Clusters {
             changes.push(here(topic), first.into_iter().chain(finish).chain(steps));
         }
         changes.owners = returned_owners(survey, &topics, &with_unpromoted(survey, &topics));
-        self.make(survey, changes).await?;
+        self.make(changes).await?;
         topics.iter().for_each(
             |it| tracing::warn!(topic = %it.name, "demoted, because it has returned to the source"),
         );

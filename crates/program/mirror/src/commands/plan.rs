@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use thalweg_metadata_core::MIRROR_VERSION;
 use thalweg_mirror_core::configs::{changes, tells_tombstone_life, tombstone_life_ms};
 use thalweg_mirror_core::follow::next_append;
 use thalweg_mirror_core::survey::{Registry, Standing, Survey, Topic};
@@ -16,7 +15,7 @@ use super::promote::{Need, need};
 use super::{Run, is_mirrored, paused};
 use crate::patience::in_words;
 use crate::round::check_unheld_by;
-use crate::topics::{RAISE_LEVEL, check_unhalted, names};
+use crate::topics::{check_unhalted, names};
 use crate::{Clusters, Error, Gateway, Group, Kafka, Patience};
 
 /// A copier that is stopped for a restart or a night must not make a topic stale.
@@ -338,13 +337,6 @@ impl Plan {
         gateway: &Gateway<T>,
         bytes: u64,
     ) -> Result<(), Error> {
-        match gateway.feature_level(MIRROR_VERSION).await? {
-            0 => self.problems.push(format!("this cluster can have no mirror yet; {RAISE_LEVEL}")),
-            1 => self
-                .notes
-                .push(format!("this cluster does not record which side owns what; {RAISE_LEVEL}")),
-            _ => {}
-        }
         let brokers = gateway.free_bytes().await?;
         let replicas = gateway
             .replication_factor

@@ -68,10 +68,10 @@ impl Clusters {
         }
         promotion.topics.iter().for_each(|it| changes.push(here(it), [MirrorChange::Drain]));
         if promotion.topics.is_empty() {
-            self.make(&survey, changes).await?;
+            self.make(changes).await?;
         } else {
             let draining = async {
-                self.make(&survey, changes).await?;
+                self.make(changes).await?;
                 run.patience.until_clear(async || promotion.look().await).await
             };
             let waited = tokio::select! {
@@ -233,7 +233,7 @@ impl Promotion<'_> {
         {
             changes.owners.extend(survey.owners.change(Owned::Registry, Some(Owner::Here)));
         }
-        let Err(error) = clusters.make(survey, changes).await else { return Ok(()) };
+        let Err(error) = clusters.make(changes).await else { return Ok(()) };
         // It may have happened although its answer was lost.
         let now = run.patience.renewed().retry(async || clusters.survey().await).await;
         let now = now.map_err(|it| {

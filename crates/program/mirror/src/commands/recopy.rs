@@ -55,7 +55,7 @@ impl Clusters {
             notes.push(format!("group {id} loses its offsets in topic {topic}, and gets the source's; keep it stopped until you have run `{}` again", sync_command(id, Direction::Forward)));
         }
         if !is_plan {
-            self.make(&survey, changes).await?;
+            self.make(changes).await?;
             for (name, created) in names.iter().zip(self.target.create(wanted).await) {
                 created.map_err(|error| error.of(format_args!("topic {name}")))?;
             }

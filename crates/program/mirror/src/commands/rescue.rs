@@ -14,7 +14,7 @@ use crate::groups::Position;
 use crate::logs::{Logs, PAGE_BYTES, page};
 use crate::patience::in_words;
 use crate::source_writer::HALT_SEEN_AFTER;
-use crate::topics::{RAISE_LEVEL, check_linked, check_unreturned, here, names};
+use crate::topics::{check_linked, check_unreturned, here, names};
 use crate::{Clusters, Error, Report, TopicReport};
 
 /// Records are brought over in parts of this size, which end between transactions.
@@ -35,7 +35,7 @@ pub enum Repeats {
 
 /// The sole right to bring the topics' late records over.
 #[derive(Clone, Copy)]
-struct Lease<'a> {
+struct RescueClaim<'a> {
     command: u64,
     topics: &'a [&'a Topic],
 }
@@ -51,7 +51,7 @@ impl Clusters {
     ) -> Result<Done, Error> {
         let claimed = run.wait(async || {
             let survey = self.survey().await?;
-            let lease = Lease { command, topics: &rescuable(&survey, chosen)? };
+            let lease = RescueClaim { command, topics: &rescuable(&survey, chosen)? };
             let is_free = run.is_dry || self.claim(lease, false).await?;
             Ok(Vec::from_iter((!is_free).then(|| Obstacle::Other(OTHER_RESCUE.to_owned()))))
         });
@@ -59,12 +59,12 @@ impl Clusters {
         let done = self.rescue_alone(chosen, repeats, command, run).await;
         // After another failure, a batch may still be on its way.
         if !run.is_dry && done.as_ref().err().is_none_or(|it| it.is_final) {
-            self.claim(Lease { command, topics: &[] }, false).await.ok();
+            self.claim(RescueClaim { command, topics: &[] }, false).await.ok();
         }
         done
     }
 
-    async fn claim(&self, lease: Lease<'_>, is_renewal: bool) -> Result<bool, Error> {
+    async fn claim(&self, lease: RescueClaim<'_>, is_renewal: bool) -> Result<bool, Error> {
         let report = |topic: &&Topic| TopicReport {
             times: no_progress(topic),
             progress: None,
@@ -86,7 +86,7 @@ impl Clusters {
     ) -> Result<Done, Error> {
         let survey = self.survey().await?;
         let topics = rescuable(&survey, chosen).map_err(unchanged)?;
-        let lease = (!run.is_dry).then_some(Lease { command, topics: &topics });
+        let lease = (!run.is_dry).then_some(RescueClaim { command, topics: &topics });
         let mut late = Vec::new();
         run.wait(async || self.find_late(&topics, &mut late).await).await.map_err(unchanged)?;
         let (mut notes, mut asked) = (Vec::new(), Ok(()));
@@ -223,7 +223,7 @@ impl Clusters {
         logs: Logs,
         configs: &Configs,
         repeats: Repeats,
-        lease: Option<Lease<'_>>,
+        lease: Option<RescueClaim<'_>>,
     ) -> Result<String, Error> {
         let (Logs { ours, theirs }, agreed) = (logs, self.agreement(pair, logs).await?.end);
         let known = topic.mirror().and_then(|it| it.source_ends.get(&pair.at.partition)).copied();
@@ -290,7 +290,7 @@ impl Clusters {
                 seen.push((no_progress(topic), Some(0)));
             } else if !mirror.halts.is_empty() && topic.pause.is_none() {
                 match self.reopening(&[topic]).await {
-                    Ok(changes) => self.make(&survey, changes).await?,
+                    Ok(changes) => self.make(changes).await?,
                     Err(error) if error.is_final => notes.push(format!(
                         "{error}, and no group of this file can return with its work; `thalweg mirror finish FILE --all` gives the file's way back up"
                     )),
@@ -340,16 +340,14 @@ fn rescuable<'a>(survey: &'a Survey, chosen: &Chosen) -> Result<Vec<&'a Topic>, 
     let topics = chosen.of(survey, |it| {
         it.standing == Standing::Linked && it.is(|it| it.state == MirrorState::Promoted)
     })?;
-    refuse_all(topics.iter().filter_map(|it| check(survey, it).err())).map(|()| topics)
+    refuse_all(topics.iter().filter_map(|it| check(it).err())).map(|()| topics)
 }
 
-fn check(survey: &Survey, topic: &Topic) -> Result<(), Error> {
+fn check(topic: &Topic) -> Result<(), Error> {
     check_linked(topic)?;
     check_unreturned(topic)?;
     let (name, (there, here)) = (&topic.name, topic.partition_counts());
-    Err(Error::refusal(if !survey.records_owners {
-        format!("this cluster cannot record what was brought over; {RAISE_LEVEL}")
-    } else if !topic.is(|it| it.state == MirrorState::Promoted) {
+    Err(Error::refusal(if !topic.is(|it| it.state == MirrorState::Promoted) {
         format!("topic {name} is not promoted")
     } else if there > here {
         format!("topic {name} has {there} partitions at the source; add the others here")

@@ -12,7 +12,7 @@ use super::{Run, check_visible, refuse_all, unchanged};
 use crate::groups::{Moves, Position, queue_notes, sync_command};
 use crate::logs::Logs;
 use crate::round::{Round, check_unheld};
-use crate::topics::{Changes, RAISE_LEVEL, check_unreturned};
+use crate::topics::{Changes, check_unreturned};
 use crate::{Clusters, Error};
 
 /// What to do if a group has run on the side that does not own it. Only the operator knows whether that was a trial.
@@ -46,9 +46,6 @@ impl Clusters {
         let checked = self.check_sync(groups, direction, conflict, run).await;
         let (Handover { moves, changes, mut notes }, survey) = checked.map_err(unchanged)?;
         notes.extend(queue_notes(&moves));
-        if direction == Direction::Forward && !survey.records_owners {
-            notes.push(format!("the move is not recorded, so the way back leaves these groups out; {RAISE_LEVEL}, and repeat this command"));
-        }
         if run.is_dry {
             return Ok(notes);
         }
@@ -67,7 +64,7 @@ impl Clusters {
             return Err(has_members(id, direction));
         }
         let owners = || Changes::of_owners(changes.owners.clone());
-        patience.retry(async || self.make(&survey, owners()).await).await?;
+        patience.retry(async || self.make(owners()).await).await?;
         self.confirm(direction, &moves, &patience).await.map(|()| notes)
     }
 

@@ -27,12 +27,12 @@ struct Track {
     pace: Option<Pace>,
     progress: Option<Progress>,
     recovery_point: Option<Timestamp>,
-    lease: Option<Lease>,
+    lease: Option<WayBackLease>,
     late_partition_count: Option<u32>,
 }
 
 #[derive(Clone, Copy)]
-struct Lease {
+struct WayBackLease {
     since: Instant,
     /// When the last report that renewed it was sent.
     renewed: Instant,
@@ -153,7 +153,8 @@ pub(super) async fn report(copier: &Copier) -> ! {
                     // Only an answer that comes within the old lease shows that nobody held it in between.
                     let unbroken = track.lease.filter(|lease| lease.renewed.elapsed() < LEASE);
                     let since = unbroken.map_or(sent, |lease| lease.since);
-                    track.lease = writable.contains(id).then_some(Lease { since, renewed: sent });
+                    track.lease =
+                        writable.contains(id).then_some(WayBackLease { since, renewed: sent });
                 }
             }
             Err(error) => {

@@ -210,7 +210,7 @@ async fn record_ends(
         );
         changes.push(here(topic), (!ends.is_empty()).then_some(MirrorChange::SourceEnds(ends)));
     }
-    clusters.make(survey, changes).await
+    clusters.make(changes).await
 }
 
 /// N9: records the topics that were promoted before owners were, and forgets a name once neither side has its topic.
@@ -236,5 +236,5 @@ async fn keep_names(clusters: &Clusters, survey: &Survey) -> Result<(), Error> {
             changes.owners.extend(owners.return_groups(|topic| topic == name));
         }
     }
-    clusters.make(survey, changes).await
+    clusters.make(changes).await
 }

@@ -94,12 +94,9 @@ impl Upkeep<'_> {
             .into_iter()
             .flatten();
         clusters
-            .make(
-                &survey,
-                Changes::of_owners(
-                    begun.filter_map(|it| owners.change(it, Some(Owner::Source))).collect(),
-                ),
-            )
+            .make(Changes::of_owners(
+                begun.filter_map(|it| owners.change(it, Some(Owner::Source))).collect(),
+            ))
             .await
     }
 
@@ -211,7 +208,7 @@ impl Upkeep<'_> {
                 continue;
             };
             // Where nothing can be recorded, a needless look would undo what was set here.
-            let is_old = |at: &Instant| survey.records_owners && at.elapsed() >= CONFIGS_INTERVAL;
+            let is_old = |at: &Instant| at.elapsed() >= CONFIGS_INTERVAL;
             match before
                 .remove(&id)
                 .filter(|(at, seen, kept)| seen == source && *kept == keeps && !is_old(at))

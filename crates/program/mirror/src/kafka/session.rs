@@ -15,7 +15,7 @@ const OPEN: i32 = 0;
 const NONE: i32 = -1;
 
 #[derive(Debug, Default)]
-pub(super) struct Session {
+pub(super) struct SourceSession {
     id: i32,
     /// Of the last request.
     epoch: i32,
@@ -25,7 +25,7 @@ pub(super) struct Session {
     is_crowded: bool,
 }
 
-impl Session {
+impl SourceSession {
     /// The id, the epoch and the partitions of the next request.
     pub(super) fn next(&mut self, wanted: &[(Pair, Offset)]) -> (i32, i32, Vec<(Pair, Offset)>) {
         let known = |pair: &Pair| self.known.get(&pair.at).map(|(asked, _)| asked);
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn only_changed_partitions_are_named_until_one_is_passed_over_or_leaves() {
-        let mut session = Session::default();
+        let mut session = SourceSession::default();
         // The source answers the named partitions, each with its end so far beyond the offset.
         let mut fetch = |offsets: &[i64], beyond: i64| {
             let (_, epoch, named) = session.next(&wanted(offsets));

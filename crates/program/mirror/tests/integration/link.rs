@@ -331,7 +331,6 @@ impl Target for Link {
             Ok(TargetView {
                 topics: topics.collect(),
                 owners: world.image.owners().collect(),
-                records_owners: true,
                 is_filtered: false,
             })
         })

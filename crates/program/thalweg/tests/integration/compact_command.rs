@@ -101,27 +101,6 @@ fn the_wait_ends_at_the_timeout_and_when_the_broker_restarts() {
 }
 
 #[test]
-fn a_cluster_of_release_0_1_0_needs_the_feature_level() {
-    let place = tempfile::tempdir().unwrap();
-    let archive = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../testing/testkit/releases/0.1.0/standalone-clean.tar.zst"
-    );
-    finish(Command::new("tar").args(["-xf", archive, "-C"]).arg(place.path()), b"")
-        .expect_success();
-    let Some(server) = Server::start_in("an old cluster", place.path().join("data"), &[]) else {
-        return;
-    };
-    let shell = Shell(server.grpc());
-    create_prices(&shell, "");
-    for command in ["topic compact prices", "doctor --strict"] {
-        assert_says(&shell.fails(command, 1), "`thalweg cluster features --latest`");
-    }
-    shell.ok("cluster features --latest");
-    shell.ok("topic compact prices");
-}
-
-#[test]
 fn a_full_disk_is_reported() {
     let test = "compaction on a full disk";
     let Some(disk) = SmallDisk::mount(test, FileSystem::Ext4, 128 << 20) else { return };

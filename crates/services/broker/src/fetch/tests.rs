@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use thalweg_log_core::{CleanupPolicy, LogConfig};
 use thalweg_record::{BatchBuilder, Batches, ProduceLimits, check_produced};
-use thalweg_storage::{CleanerConfig, CleanerScope};
+use thalweg_storage::CleanerConfig;
 use thalweg_types::{
     Acks, CompressionType, CoordinatorEpoch, Marker, PartitionIndex, ProducerEpoch, ProducerId,
     Sequence, Timestamp, TransactionProtocol, TransactionResult,
@@ -281,7 +281,7 @@ async fn a_read_tells_of_the_tombstones_that_were_erased_while_it_was_under_way(
     config.cleanup_policy = CleanupPolicy { delete: false, compact: true };
     config.compaction.delete_retention_ms = 0;
     log.configure(config);
-    let cleaner = CleanerConfig { scope: CleanerScope::Everything, ..CleanerConfig::default() };
+    let cleaner = CleanerConfig { threads: 1, ..CleanerConfig::default() };
     fixture.log_dir.configure_cleaner(cleaner);
     for (key, value) in [(b"a", Some(&b"old"[..])), (b"a", None), (b"b", Some(b"last"))] {
         let mut builder = BatchBuilder::new(CompressionType::None);
@@ -317,7 +317,7 @@ async fn a_committed_read_that_compaction_overtakes_is_made_again() {
     let (log, protocol) = (partition.log(), TransactionProtocol::V1);
     let cleanup_policy = CleanupPolicy { delete: false, compact: true };
     log.configure(LogConfig { cleanup_policy, ..log.config() });
-    let cleaner = CleanerConfig { scope: CleanerScope::Everything, ..CleanerConfig::default() };
+    let cleaner = CleanerConfig { threads: 1, ..CleanerConfig::default() };
     fixture.log_dir.configure_cleaner(cleaner);
     let (producer_id, producer_epoch) = (ProducerId(1), ProducerEpoch(0));
     let builder = BatchBuilder::new(CompressionType::None);

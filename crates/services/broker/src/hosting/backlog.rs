@@ -26,18 +26,18 @@ struct BacklogState {
     uncreated: BTreeSet<TopicIdPartition>,
     /// Each with its reason. They stay here until a retry succeeds.
     failed: BTreeMap<TopicIdPartition, Arc<str>>,
-    lines: BTreeMap<TopicIdPartition, Line>,
+    lines: BTreeMap<TopicIdPartition, BacklogLine>,
 }
 
 #[derive(Debug, Default)]
-struct Line {
+struct BacklogLine {
     turn: Arc<tokio::sync::Mutex<()>>,
     places: usize,
 }
 
 /// A caller's place in the line of a partition; given up when dropped.
 #[derive(Debug)]
-pub(crate) struct Place<'a> {
+pub(crate) struct BacklogTicket<'a> {
     backlog: &'a Backlog,
     id: TopicIdPartition,
     turn: Arc<tokio::sync::Mutex<()>>,
@@ -118,16 +118,16 @@ impl Backlog {
         self.waiting.load(Ordering::Acquire) > 0 && self.state.lock().lines.contains_key(&id)
     }
 
-    pub(crate) fn join_line(&self, id: TopicIdPartition) -> Place<'_> {
+    pub(crate) fn join_line(&self, id: TopicIdPartition) -> BacklogTicket<'_> {
         let mut state = self.state.lock();
         let line = state.lines.entry(id).or_default();
         line.places += 1;
         self.waiting.fetch_add(1, Ordering::AcqRel);
-        Place { backlog: self, id, turn: Arc::clone(&line.turn), held: None }
+        BacklogTicket { backlog: self, id, turn: Arc::clone(&line.turn), held: None }
     }
 }
 
-impl Place<'_> {
+impl BacklogTicket<'_> {
     /// Waits until all earlier callers have left. The first poll fixes the order.
     pub(crate) async fn reach_front(&mut self) {
         // Otherwise a task that has used up its budget would yield before it has its place.
@@ -135,7 +135,7 @@ impl Place<'_> {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for BacklogTicket<'_> {
     fn drop(&mut self) {
         let mut state = self.backlog.state.lock();
         if let Some(line) = state.lines.get_mut(&self.id) {

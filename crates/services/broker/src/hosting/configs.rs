@@ -5,10 +5,8 @@ use std::time::Duration;
 use thalweg_log_core::compaction::MapLimits;
 use thalweg_log_core::{CleanupPolicy, CompactionConfig, LogConfig, TimestampLimits};
 use thalweg_metadata_core::config::MaintenanceConfig;
-use thalweg_metadata_core::{
-    COMPACTION_LEVEL, Image, NodeRole, THALWEG_VERSION, Topic, TopicConfig,
-};
-use thalweg_storage::{CleanerConfig, CleanerScope, ScrubConfig};
+use thalweg_metadata_core::{Topic, TopicConfig};
+use thalweg_storage::{CleanerConfig, ScrubConfig};
 use thalweg_tiered_storage::Retention;
 use thalweg_tiered_storage_core::replica::LocalRetention;
 use thalweg_types::TimestampType;
@@ -102,29 +100,14 @@ fn compaction_config(config: &TopicConfig, is_internal: bool) -> CompactionConfi
     }
 }
 
-pub(super) fn cleaner_config(image: &Image, config: &MaintenanceConfig) -> CleanerConfig {
+pub(super) fn cleaner_config(config: &MaintenanceConfig) -> CleanerConfig {
     let load_percent = (config.cleaner_load_factor * 100.0).round() as usize;
     CleanerConfig {
-        scope: cleaner_scope(image),
         threads: config.cleaner_threads,
         backoff: Duration::from_millis(config.cleaner_backoff_ms),
         map: MapLimits { bytes_max: config.cleaner_map_bytes, load_percent },
         piece_bytes: config.cleaner_io_bytes,
         bytes_per_second: config.cleaner_bytes_per_second,
-    }
-}
-
-/// Internal topics do not wait for the feature level: they may have grown for years, and release 0.1.0 can still load them afterwards.
-fn cleaner_scope(image: &Image) -> CleanerScope {
-    let mut brokers = image.nodes().filter(|node| node.role == NodeRole::Broker);
-    if image.feature_level(THALWEG_VERSION) >= COMPACTION_LEVEL {
-        CleanerScope::Everything
-    } else if brokers
-        .all(|broker| broker.features.levels(THALWEG_VERSION).contains(&COMPACTION_LEVEL))
-    {
-        CleanerScope::InternalTopics
-    } else {
-        CleanerScope::Nothing
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use thalweg_env::Random;
 use thalweg_kafka::RequestContext;
-use thalweg_kafka::fetch::{BYTES_MAX, Bounds, Call, Session, Topic, Wanted};
+use thalweg_kafka::fetch::{BYTES_MAX, Bounds, Call, FetchSession, Topic, Wanted};
 use thalweg_kafka::messages::fetch::{LeaderIdAndEpoch, PartitionData};
 use thalweg_kafka::messages::{FetchRequest, FetchResponse};
 use thalweg_routes::{EpochEnd, Fetched, kafka};
@@ -79,7 +79,7 @@ async fn read(
     broker.fetch_within(call, memory).await
 }
 
-fn resolve(broker: &Broker, context: &RequestContext, session: &mut Session<FetchCall>) {
+fn resolve(broker: &Broker, context: &RequestContext, session: &mut FetchSession<FetchCall>) {
     let mut check = context.permit.read_checker();
     session.resolve(|topic, partition, asked| {
         let allowed = check(topic).map_err(Unknown::Withheld);
@@ -92,7 +92,7 @@ fn resolve(broker: &Broker, context: &RequestContext, session: &mut Session<Fetc
 }
 
 /// The responses for the partitions whose reader has seen another history, by their places. The read reports all other errors.
-fn diverged(session: &Session<FetchCall>) -> BTreeMap<usize, PartitionData> {
+fn diverged(session: &FetchSession<FetchCall>) -> BTreeMap<usize, PartitionData> {
     let check = |(place, last_fetched): (usize, LeaderEpoch)| {
         let FetchPartition { target, wanted } = session.call().partitions.get(place)?;
         let end = target.as_ref().ok()?.epoch_end(last_fetched, wanted.reader_epoch).ok()?;

@@ -42,10 +42,7 @@ async fn find(
     version: i16,
 ) -> Result<Option<ListedOffset>, ErrorCode> {
     let isolation = isolation.ok_or(ErrorCode::InvalidRequest)?;
-    let Some(query) = offset_query(wanted.timestamp, version, broker.image().has_tiered_storage())?
-    else {
-        return Ok(None);
-    };
+    let query = offset_query(wanted.timestamp, version)?;
     let index = PartitionIndex(wanted.partition_index);
     let partition = broker.partition(&topic, index).map_err(|unknown| unknown.code())?;
     let reader_epoch = LeaderEpoch(wanted.current_leader_epoch);

@@ -12,6 +12,7 @@ use thalweg_kafka::messages::produce::{
 };
 use thalweg_kafka::{KafkaString, Reply, RequestContext, Response, all_begun_at_once};
 use thalweg_metadata_core::config::kafka_acks;
+use thalweg_metadata_core::is_reserved_topic;
 use thalweg_record::BatchHeader;
 use thalweg_routes::Transaction;
 use thalweg_routes::kafka::{produce_code, record_errors, transaction};
@@ -99,7 +100,7 @@ async fn store(
         .await
         .map_err(AppendError::from)?;
     let name = &awaited.partition.name().topic;
-    if broker.is_reserved_topic(name) {
+    if is_reserved_topic(name.as_str()) {
         return Err(AppendError::InternalTopic(name.to_string()).into());
     }
     let batch: BytesMut = data.records.unwrap_or_default();

@@ -34,7 +34,7 @@ use crate::queue_holds::QueueHolds;
 use crate::topic_metrics::TopicMetrics;
 use crate::trace::SlowTrace;
 use deadlines::Deadlines;
-pub(crate) use lease::Lease;
+pub(crate) use lease::SharedLease;
 use mailbox::Mailbox;
 use proposer::Proposer;
 pub(crate) use upstreams::Upstream;
@@ -52,7 +52,7 @@ pub(crate) struct PartitionHub {
     /// In milliseconds of [`PartitionHub::now`].
     follower_reads_until: AtomicU64,
     trace: Arc<SlowTrace>,
-    pub(crate) lease: Lease,
+    pub(crate) lease: SharedLease,
     pub(crate) deadlines: Deadlines,
     /// ISR proposals for the controller. The partition always receives the outcome.
     pub(crate) proposals: Mailbox<(TopicIdPartition, Proposal)>,
@@ -94,7 +94,7 @@ impl PartitionHub {
     pub(crate) fn new(
         me: Identity,
         timing: Timing,
-        lease: Lease,
+        lease: SharedLease,
         clock: Arc<dyn Clock>,
         trace: Arc<SlowTrace>,
         topics: TopicMetrics,

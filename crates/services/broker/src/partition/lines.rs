@@ -33,10 +33,10 @@ pub(crate) struct TransactionalBatch {
 
 /// The lines of one partition.
 #[derive(Debug, Default)]
-pub(super) struct Lines(BTreeMap<ProducerId, Line>);
+pub(super) struct Lines(BTreeMap<ProducerId, ProducerLine>);
 
 #[derive(Debug, Default)]
-pub(super) struct Line {
+pub(super) struct ProducerLine {
     batches: VecDeque<(TransactionalBatch, Ticket)>,
     bytes: usize,
 }
@@ -66,7 +66,7 @@ struct BudgetUsage {
 }
 
 impl Lines {
-    pub(super) fn get_mut(&mut self, producer: ProducerId) -> Option<&mut Line> {
+    pub(super) fn get_mut(&mut self, producer: ProducerId) -> Option<&mut ProducerLine> {
         self.0.get_mut(&producer)
     }
 
@@ -90,17 +90,17 @@ impl Lines {
         Ok(receiver)
     }
 
-    pub(super) fn remove(&mut self, producer: ProducerId) -> Option<Line> {
+    pub(super) fn remove(&mut self, producer: ProducerId) -> Option<ProducerLine> {
         self.0.remove(&producer)
     }
 
     /// Undoes [`Self::remove`].
-    pub(super) fn put_back(&mut self, producer: ProducerId, line: Line) {
+    pub(super) fn put_back(&mut self, producer: ProducerId, line: ProducerLine) {
         self.0.insert(producer, line);
     }
 }
 
-impl Line {
+impl ProducerLine {
     pub(super) fn is_empty(&self) -> bool {
         self.batches.is_empty()
     }

@@ -8,7 +8,7 @@ use thalweg_routes::{PartitionProducers, ProducerFilter, ProducerStatus, Transac
 use thalweg_types::{Acks, LeaderEpoch, Marker, Outcome, ProducerEpoch, ProducerId, Timestamp};
 use tokio::sync::oneshot;
 
-use super::lines::{Line, LineBudget, Ticket, TransactionalBatch};
+use super::lines::{LineBudget, ProducerLine, Ticket, TransactionalBatch};
 use super::settle::Entered;
 use super::waiters::AckPosition;
 use super::{Checked, Partition, PartitionInner, Pending};
@@ -114,7 +114,7 @@ impl Partition {
     fn advance(
         &self,
         entered: &mut Entered<'_>,
-        line: &mut Line,
+        line: &mut ProducerLine,
         verified: Option<Guard>,
         room: Result<(), AppendError>,
     ) -> LineStep {

@@ -2,7 +2,7 @@
 //!
 //! 1. Each damaged range is fetched from another replica, in-sync ones first, and the segment is rewritten.
 //! 2. If an undamaged in-sync replica has the range but cannot supply it, this replica becomes suspect and is copied again as a whole.
-//!    That happens if the two are compacted too differently, or if the other runs release 0.1.0.
+//!    That happens if the two are compacted too differently.
 //! 3. Otherwise this replica is the best there is. It serves what is whole and keeps trying, until an operator accepts the loss.
 
 pub(super) mod peers;
@@ -14,12 +14,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thalweg_metadata_core::{COMPACTION_LEVEL, Image, THALWEG_VERSION};
+use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Feed;
 use thalweg_rpc::Dialer;
 use thalweg_rpc::Error;
 use thalweg_storage::{DamagedRange, LogDir, Repair, RewriteError};
-use thalweg_types::{ErrorCode, NodeId, Offset, TopicIdPartition};
+use thalweg_types::{NodeId, Offset, TopicIdPartition};
 use tokio::time::Instant;
 
 use crate::blocking::blocking;
@@ -107,13 +107,6 @@ impl Repairs {
 
     /// Lets the next attempt drop the records that are known to be damaged now, if no replica supplies them.
     pub(crate) fn accept_loss(&self, partition: &Partition) -> Result<(), Error> {
-        if self.feed.image().feature_level(THALWEG_VERSION) < COMPACTION_LEVEL {
-            let message = format!(
-                "dropping damaged records needs {THALWEG_VERSION}={COMPACTION_LEVEL}; run `thalweg \
-                 cluster features --latest`"
-            );
-            return Err(Error::new(ErrorCode::UnsupportedVersion, message).not_applied());
-        }
         let expendable =
             partition.log().damaged_ranges().into_iter().map(|it| it.offsets).collect();
         self.cases
@@ -267,7 +260,7 @@ impl Repairs {
                 }
                 (Err(peers::NoOffer::Failed(error)), _) => {
                     lost_to = offset;
-                    (error.message.to_string(), error.code == ErrorCode::UnsupportedVersion)
+                    (error.message.to_string(), false)
                 }
             };
             if node == self.node_id {

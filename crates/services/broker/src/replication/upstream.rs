@@ -111,7 +111,7 @@ async fn until_followed(upstream: &Upstream) {
     }
 }
 
-/// Opens a stream to a leader: over frames if it accepts them, and otherwise over gRPC, which is all that release 0.1.0 has.
+/// Opens a stream to a leader: over frames, or over gRPC if it has no room for another connection of frames.
 async fn open(
     dialer: &Dialer,
     image: &Image,

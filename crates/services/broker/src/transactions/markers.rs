@@ -31,7 +31,7 @@ impl Broker {
         author: MarkerAuthor,
     ) -> Result<Pending, AppendError> {
         check_marker(&self.image(), marker, author)?;
-        check_transactions(&self.image(), &partition.name().topic)?;
+        check_transactions(&partition.name().topic)?;
         let _permit = self.admission.enter().await?;
         let pending = partition.append_marker(marker)?;
         if !pending.appended.duplicate {

@@ -53,8 +53,8 @@ fn hello(rig: &Rig) -> proto::Hello {
         leader_id: node_id(rig, 1).0,
         window_bytes: 1 << 20,
         partition_window_bytes: 1 << 20,
-        takes_parts: false,
-        flushes_parts: false,
+        takes_parts: true,
+        flushes_parts: true,
         cluster_id: Bytes::copy_from_slice(rig.image().cluster_id().unwrap().0.as_bytes()),
     }
 }

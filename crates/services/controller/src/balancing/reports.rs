@@ -11,7 +11,6 @@ use thalweg_proto::internal::broker::v1::{
 };
 use thalweg_rpc::MESSAGE_BYTES_MAX;
 use thalweg_types::{BrokerEpoch, NodeId, PartitionIndex, TopicIdPartition};
-use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::brokers::{self, Brokers};
@@ -50,11 +49,7 @@ impl Reporters {
 async fn ask(client: BrokerClient<Channel>) -> Option<DescribeStorageResponse> {
     let mut client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);
     let call = client.describe_storage(DescribeStorageRequest { sizes: true });
-    match tokio::time::timeout(ANSWER_TIME_MAX, call).await.ok()? {
-        Ok(answer) => Some(answer.into_inner()),
-        // With TLS, a broker up to release 0.4.0 tells only gateways. It is well all the same.
-        Err(status) => (status.code() == Code::PermissionDenied).then(Default::default),
-    }
+    Some(tokio::time::timeout(ANSWER_TIME_MAX, call).await.ok()?.ok()?.into_inner())
 }
 
 pub(super) fn read(image: &Image, answer: &DescribeStorageResponse) -> StorageReport {

@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use thalweg_metadata_core::{
-    Decision, Image, Key, QuorumSupport, SECURITY_VERSION, SupportedFeatures,
-};
+use thalweg_metadata_core::{Decision, Image, QuorumSupport, SupportedFeatures};
 use thalweg_metadata_feed::codec::features_from_proto;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_raft::{ChangeError, Member, Quorum, Transport as _, TransportError};
@@ -16,6 +14,7 @@ use tonic::Status;
 use super::{Server, quorum, translate};
 use crate::error::CallError;
 use crate::transport::GrpcTransport;
+use crate::upgrade::Upgrade;
 
 /// How long a controller may take to report its feature versions.
 const IDENTIFY_TIME_MAX: Duration = Duration::from_secs(2);
@@ -28,7 +27,7 @@ pub(super) async fn update(
     let updates = translate::feature_updates(request.updates)?;
     require_active(server).await?;
     let _exclusive = server.compatibility.lock().await;
-    let mut reported = ask_members(server).await;
+    let mut reported = server.builds_of_other_members().await;
     let (quorum, active) = (Arc::clone(&server.quorum), server.state.features.clone());
     let (wanted, policy) = (updates.clone(), Arc::clone(&server.policy));
     let decide = move |image: &Image| {
@@ -36,17 +35,6 @@ pub(super) async fn update(
         let others = others(&quorum).map(|it| (it.node_id, reported.remove(&it.node_id))).collect();
         let support = QuorumSupport { active, others };
         let mut decision = image.decide_update_features(&wanted, validate_only, &support)?;
-        if decision
-            .records
-            .iter()
-            .any(|record| record.key() == Key::Feature(SECURITY_VERSION.into()))
-        {
-            // Without a first user, the secret is left to the next active controller. Until then, a node of release 0.1.0 that is started
-            // by mistake can still read the metadata and report why it must not run.
-            if policy.credentials.as_ref().is_some_and(|it| it.first_user.is_some()) {
-                decision.records.extend(image.security_after(&decision.records, &policy));
-            }
-        }
         decision.records.extend(image.factor_ranges_after(&decision.records, &policy));
         Ok(decision)
     };
@@ -79,11 +67,17 @@ fn others(quorum: &Quorum) -> impl Iterator<Item = Member> {
     members.filter(|member| member.node_id != quorum.own().node_id)
 }
 
-/// The feature versions of the other members that respond, by the id that each reports.
-async fn ask_members(server: &Server) -> BTreeMap<u64, SupportedFeatures> {
-    let asked = others(&server.quorum)
-        .map(|member| async move { identify(server, &member.peer.endpoint).await });
-    join_all(asked).await.into_iter().flatten().collect()
+impl Server {
+    /// The feature versions of the other members that respond, by the id that each reports.
+    pub(crate) async fn builds_of_other_members(&self) -> BTreeMap<u64, SupportedFeatures> {
+        let asked = others(&self.quorum)
+            .map(|member| async move { identify(self, &member.peer.endpoint).await });
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    pub(crate) fn upgrade(&self) -> &Upgrade {
+        &self.state.upgrade
+    }
 }
 
 async fn identify(

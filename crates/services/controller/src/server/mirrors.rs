@@ -192,7 +192,8 @@ impl Board {
             topics,
             problems,
             owners,
-            records_owners: image.records_owners(),
+            // The copier of release 0.6.0 asks.
+            records_owners: true,
             ..Default::default()
         }
     }

@@ -77,7 +77,7 @@ fn disk_past(past: &proto::DiskPast) -> Result<DiskPast, DecodeError> {
     })
 }
 
-/// Releases up to 0.2.0 do not send this field. They get the default, which passes the check.
+/// A node that has seen nothing passes the check.
 pub(super) fn seen(seen: Option<&metadata::Seen>) -> Result<Seen, Status> {
     let seen = seen.map(seen_from_proto).transpose().map_err(|error| unreadable(&error))?;
     Ok(seen.unwrap_or_default())

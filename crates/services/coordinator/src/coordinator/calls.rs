@@ -3,7 +3,6 @@
 use thalweg_coordinator_runtime::Refusal;
 use thalweg_group_core as group_core;
 use thalweg_kafka::{Request, Response, ServedBy};
-use thalweg_kafka_cluster as kafka_cluster;
 use thalweg_kafka_coordination::{answer_group_call, answer_transaction_call};
 use thalweg_routes::ClientRef;
 use thalweg_types::ErrorCode;
@@ -22,10 +21,6 @@ pub(crate) async fn answer(
     let called = Called { coordinator, client };
     if request.served_by() != ServedBy::TransactionCoordinator {
         return answer_group_call(&called, version, request).await;
-    }
-    let is_off = !coordinator.feed.image().has_transactions();
-    if is_off && !matches!(request, Request::ListTransactions(_)) {
-        return request.refuse(kafka_cluster::TRANSACTIONS_OFF_CODE, version);
     }
     // Boxed, so that the calls about groups do not carry its size.
     Box::pin(answer_transaction_call(&called, version, request)).await

@@ -73,7 +73,7 @@ impl Cores for Called<'_> {
     }
 
     fn is_internal_topic(&self, name: &TopicName) -> bool {
-        self.coordinator.feed.with_image(|image| image.is_internal_topic(name))
+        thalweg_metadata_core::is_internal_topic(name)
     }
 
     async fn make_offsets_topic(&self) -> i32 {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use thalweg_kafka_cluster::{TRANSACTIONS_OFF, TRANSACTIONS_OFF_CODE};
 use thalweg_kafka_coordination::{ANOTHER_RESPONSE, added_one};
 use thalweg_routes::{ClientRef, Verifier as _};
 use thalweg_rpc::Error;
@@ -26,7 +25,6 @@ impl Coordinator {
         seen: Option<(ProducerId, ProducerEpoch)>,
         client: &ClientRef,
     ) -> Result<(), Error> {
-        self.require_transactions()?;
         let producer = seen.map(|(id, epoch)| Producer { id, epoch });
         let request = Request::Abort(Abort { id: id.into(), producer });
         let refusal = match self.ask_transaction(request).await {
@@ -40,14 +38,6 @@ impl Coordinator {
         };
         let key = CoordinatorKey::Transaction(id);
         Err(Error::new(refusal.code(), format!("cannot abort {key}: {refusal}")))
-    }
-
-    pub(super) fn require_transactions(&self) -> Result<(), Error> {
-        if self.feed.image().has_transactions() {
-            Ok(())
-        } else {
-            Err(Error::new(TRANSACTIONS_OFF_CODE, TRANSACTIONS_OFF))
-        }
     }
 
     /// Asks about one transactional id.

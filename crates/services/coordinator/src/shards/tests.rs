@@ -148,7 +148,7 @@ impl Core for Diary {
     }
 }
 
-fn resources<L>(feed: &Feed, logs: L, lease: Lease) -> Arc<Resources<L>> {
+fn resources<L>(feed: &Feed, logs: L, lease: LeaseEnd) -> Arc<Resources<L>> {
     Arc::new(Resources {
         feed: feed.clone(),
         logs: Arc::new(logs),

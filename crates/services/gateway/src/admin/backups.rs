@@ -56,7 +56,7 @@ pub(super) async fn describe(
     request: proto::DescribeBucketRequest,
 ) -> Result<proto::DescribeBucketResponse, Error> {
     let (image, mut all) = (call.image(), proto::DescribeBucketResponse::default());
-    if !image.has_tiered_storage() || !image.topics().any(|topic| image.is_tiered(topic.id)) {
+    if !image.topics().any(|topic| image.is_tiered(topic.id)) {
         return Ok(all);
     }
     let ids = live_brokers(call);

@@ -2,7 +2,6 @@
 
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::Error;
-use thalweg_types::ErrorCode;
 
 use super::cluster::{self, BROKERS_MAX, MOVES_MAX};
 use crate::call::Call;
@@ -16,7 +15,7 @@ pub(super) async fn check_reassignment(
     request: proto::CheckReassignmentRequest,
 ) -> Result<proto::CheckReassignmentResponse, Error> {
     let (partitions, moves) = cluster::moves(request.reassignments)?;
-    let answer = call.controller().check_moves(moves).await.map_err(explain_old_controller)?;
+    let answer = call.controller().check_moves(moves).await?;
     Ok(proto::CheckReassignmentResponse { results: cluster::results(partitions, answer.items) })
 }
 
@@ -24,7 +23,7 @@ pub(super) async fn describe(
     call: &Call,
     request: proto::DescribeBalanceRequest,
 ) -> Result<proto::DescribeBalanceResponse, Error> {
-    call.controller().describe_balance(request).await.map_err(explain_old_controller)
+    call.controller().describe_balance(request).await
 }
 
 pub(super) async fn rebalance(
@@ -42,7 +41,7 @@ pub(super) async fn rebalance(
         return Err(Error::invalid_request("with cancel, no other field may be set").not_applied());
     }
     let index = call.controller().rebalance(&call.context.caller, request).await;
-    call.see(index.map_err(explain_old_controller)?).await;
+    call.see(index?).await;
     Ok(proto::RebalanceResponse {})
 }
 
@@ -55,17 +54,6 @@ pub(super) async fn decommission(
         return Err(Error::invalid_request("each of node_ids must be at least 1").not_applied());
     }
     let index = call.controller().decommission(&call.context.caller, request).await;
-    call.see(index.map_err(explain_old_controller)?).await;
+    call.see(index?).await;
     Ok(proto::DecommissionResponse {})
-}
-
-/// With TLS between nodes, a controller refuses a method that it does not know as one that no role may call.
-fn explain_old_controller(error: Error) -> Error {
-    if !matches!(error.code, ErrorCode::UnsupportedVersion | ErrorCode::ClusterAuthorizationFailed)
-    {
-        return error;
-    }
-    let message = "this call needs controllers of a release after 0.4.0: finish the upgrade, or \
-                   use PlanReassignment and Reassign";
-    Error::new(ErrorCode::UnsupportedVersion, message).not_applied()
 }

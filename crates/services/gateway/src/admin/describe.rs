@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_access::Rights;
-use thalweg_metadata_core::{ConfigResource, Image, Node, NodeRole, Partition, Topic};
+use thalweg_metadata_core::{
+    ConfigResource, Image, Node, NodeRole, Partition, Topic, is_internal_topic,
+};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::access::Operation::{Describe, DescribeConfigs};
@@ -36,10 +38,10 @@ pub(super) async fn list_topics(
     let (image, rights) = (&call.image(), call.rights()?);
     let page = Page::new(request.page_size, request.page_token)?;
     let mut all = Vec::from_iter(image.topics());
-    all.retain(|topic| request.include_internal || !image.is_internal_topic(&topic.name));
+    all.retain(|topic| request.include_internal || !is_internal_topic(&topic.name));
     let filtered = keep_visible(&mut all, |it| rights.allows(Describe.on_topic(it.name.as_str())));
     let (topics, next_page_token) = page.cut(all, |topic| topic.name.as_str());
-    let topics = topics.into_iter().map(|topic| listing(image, topic)).collect();
+    let topics = topics.into_iter().map(|topic| listing(topic)).collect();
     Ok(proto::ListTopicsResponse { topics, next_page_token, filtered: Some(filtered) })
 }
 
@@ -145,13 +147,13 @@ fn topic_by_id<'a>(
         .ok_or_else(|| Error::new(ErrorCode::UnknownTopicId, format!("there is no topic {id}")))
 }
 
-fn listing(image: &Image, topic: &Topic) -> proto::TopicListing {
+fn listing(topic: &Topic) -> proto::TopicListing {
     proto::TopicListing {
         name: topic.name.to_string(),
         topic_id: topic.id.to_string(),
         partition_count: topic.partition_count().unsigned_abs(),
         replication_factor: topic.replication_factor().unsigned_abs().into(),
-        internal: image.is_internal_topic(&topic.name),
+        internal: is_internal_topic(&topic.name),
         follows_broker_count: topic.factor_range().is_some(),
     }
 }
@@ -167,7 +169,7 @@ fn description(image: &Image, rights: Rights<'_>, topic: &Topic) -> proto::Topic
     proto::TopicDescription {
         name: topic.name.to_string(),
         topic_id: topic.id.to_string(),
-        internal: image.is_internal_topic(&topic.name),
+        internal: is_internal_topic(&topic.name),
         partitions: topic
             .partitions
             .iter()

@@ -129,12 +129,7 @@ async fn ask(
         return Err(Error::new(ErrorCode::BrokerNotAvailable, message).not_applied());
     }
     call.shared.broker.maintain_replicas(broker, asked).await.map_err(|error| {
-        let message = match error.code {
-            ErrorCode::UnsupportedVersion => format!(
-                "broker {broker} runs release 0.1.0, which cannot compact or scrub; upgrade it"
-            ),
-            _ => format!("broker {broker} does not respond: {}", error.message),
-        };
+        let message = format!("broker {broker} does not respond: {}", error.message);
         Error { message, ..error }
     })
 }

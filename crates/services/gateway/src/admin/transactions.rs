@@ -117,11 +117,8 @@ fn partitions_of(
         Ok(name)
     };
     let named = named.iter().map(known).collect::<Result<BTreeSet<TopicName>, Error>>()?;
-    // Without the feature nothing is open, and brokers of release 0.1.0 could not be asked.
     let topics = image.topics().filter(|topic| {
-        image.has_transactions()
-            && !topic.name.is_internal()
-            && (named.is_empty() || named.contains(&topic.name))
+        !topic.name.is_internal() && (named.is_empty() || named.contains(&topic.name))
     });
     let mut topics = Vec::from_iter(topics);
     let filtered = keep_visible(&mut topics, |it| rights.allows(Read.on_topic(it.name.as_str())));

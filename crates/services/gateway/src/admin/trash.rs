@@ -62,14 +62,11 @@ fn find(image: &Image, name: &str, wanted: Option<TopicId>) -> Result<TopicId, E
     let found = image.trashed_as(name).into_iter().find(|id| wanted.is_none_or(|it| it == *id));
     found.ok_or_else(|| {
         let with_id = wanted.map(|id| format!(" with the id {id}")).unwrap_or_default();
-        let why = if image.has_tiered_storage() {
-            "a deleted topic is erased after thalweg.delete.grace.ms, when a disk runs low, \
-                 or when the deleted topics have too many partitions. \
-                 `thalweg topic list --deleted` shows what can be restored"
-        } else {
-            "without the feature archive.version, a deleted topic is erased at once"
-        };
-        let message = format!("there is no deleted topic {name}{with_id}: {why}");
+        let message = format!(
+            "there is no deleted topic {name}{with_id}: a deleted topic is erased after \
+             thalweg.delete.grace.ms, when a disk runs low, or when the deleted topics have too \
+             many partitions. `thalweg topic list --deleted` shows what can be restored"
+        );
         Error::new(ErrorCode::UnknownTopicOrPartition, message).not_applied()
     })
 }

@@ -15,7 +15,7 @@ use super::offsets::offset_query;
 use super::reader::{Appetite, Event, Piece, Reader, Start, Terms, Track};
 use crate::convert;
 use crate::decode::Form;
-use crate::room::Room;
+use crate::room::ResponseRoom;
 use crate::shared::Shared;
 
 pub(super) const PARTITIONS_MAX: usize = 10_000;
@@ -34,7 +34,7 @@ pub(super) async fn fetch(
     shared: &Arc<Shared>,
     request: proto::FetchRequest,
     context: &CallContext,
-    room: Room,
+    room: ResponseRoom,
 ) -> Result<Encoded<proto::FetchResponse>, Error> {
     let (form, isolation) =
         (Form::from_wire(request.format)?, convert::isolation_level(request.isolation_level)?);

@@ -23,7 +23,7 @@ use super::reader::{
 use crate::convert;
 use crate::decode::Form;
 use crate::registry::Registry;
-use crate::room::Room;
+use crate::room::ResponseRoom;
 use crate::shared::{OWN_CHANGE_WAIT_MAX, Shared, unknown_topic};
 use crate::streams::interrupted;
 
@@ -43,7 +43,7 @@ type Messages = messages::Messages<proto::ReadResponse>;
 struct Read<'a> {
     messages: &'a Messages,
     reader: Reader,
-    room: Room,
+    room: ResponseRoom,
     skips_deleted: bool,
     /// The last response, without its records.
     sent: proto::ReadResponse,
@@ -56,7 +56,7 @@ pub(super) async fn read(
     registry: Arc<Registry>,
     request: proto::ReadRequest,
     context: CallContext,
-    room: Room,
+    room: ResponseRoom,
     messages: Messages,
 ) -> Result<(), Error> {
     let work = async {
@@ -80,7 +80,7 @@ async fn open(
     registry: &Arc<Registry>,
     request: proto::ReadRequest,
     context: &CallContext,
-    room: Room,
+    room: ResponseRoom,
 ) -> Result<(Reader, Duration), Error> {
     let (topic, start) = (convert::topic_name(&request.topic)?, start(&request)?);
     convert::at_most("the number of partitions", request.partitions.len(), fetch::PARTITIONS_MAX)?;

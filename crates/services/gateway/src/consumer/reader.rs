@@ -28,12 +28,12 @@ use futures_util::FutureExt as _;
 use indexmap::IndexMap;
 use thalweg_routes::{OffsetQuery, Position, TopicShape};
 use thalweg_rpc::Error;
-use thalweg_rpc::unsent::{Lease, Share};
+use thalweg_rpc::unsent::{MessageMemory, Share};
 use thalweg_types::{Caller, IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::decode::{Form, Limits, RECORD_OVERHEAD_BYTES, SLICE_TIME};
-use crate::room::Room;
+use crate::room::ResponseRoom;
 use crate::shared::{Shared, unknown_topic};
 use fetches::Fetches;
 pub(super) use gap::{Cause, Gap};
@@ -140,7 +140,7 @@ pub(super) enum Event {
 pub(super) struct Cut {
     /// At most one for each partition. One without bytes only moves its position.
     pub(super) pieces: Vec<Piece>,
-    pub(super) lease: Lease,
+    pub(super) lease: MessageMemory,
 }
 
 impl Appetite {
@@ -181,7 +181,7 @@ impl Reader {
     pub(super) fn new(
         shared: &Arc<Shared>,
         caller: &Arc<Caller>,
-        room: Room,
+        room: ResponseRoom,
         terms: Terms,
     ) -> Self {
         Self {

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 use super::reader::{Appetite, Cause, Event, Reader, Start, Track};
 use crate::registry::Registry;
-use crate::room::Room;
+use crate::room::ResponseRoom;
 use crate::shared::Shared;
 use page::Page;
 use request::Options;
@@ -43,7 +43,7 @@ pub(super) async fn search(
     registry: &Arc<Registry>,
     request: proto::SearchRequest,
     context: &CallContext,
-    room: Room,
+    room: ResponseRoom,
 ) -> Result<proto::SearchResponse, Error> {
     let (Options { time_max, wait_max, terms }, page) =
         request::check(shared, registry, request, context)?;

@@ -19,7 +19,7 @@ use super::reader::{Appetite, Cut, Event, Reader, Terms, or_never};
 use crate::convert;
 use crate::convert::Name;
 use crate::decode::{Form, RECORD_OVERHEAD_BYTES};
-use crate::room::Room;
+use crate::room::ResponseRoom;
 use crate::shared::{Shared, stopping_error};
 use crate::streams::{self, interrupted, unreadable};
 use proto::fetch_stream_request::Message;
@@ -37,7 +37,7 @@ pub(super) async fn stream(
     shared: Arc<Shared>,
     requests: Streaming<proto::FetchStreamRequest>,
     context: CallContext,
-    room: Room,
+    room: ResponseRoom,
     messages: Messages,
 ) -> Result<(), Error> {
     let mut unlisted = Unlisted::default();
@@ -59,7 +59,7 @@ pub(super) async fn stream(
 async fn follow(
     shared: &Arc<Shared>,
     context: &CallContext,
-    room: Room,
+    room: ResponseRoom,
     mut requests: Streaming<proto::FetchStreamRequest>,
     messages: &Messages,
     unlisted: &mut Unlisted,

@@ -34,14 +34,14 @@ use super::credit::Credit;
 use super::messages;
 use super::reader::{Reader, Terms};
 use crate::drain::LAST_COMMIT_WAIT_MAX;
-use crate::room::Room;
+use crate::room::ResponseRoom;
 use crate::shared::{Shared, stopping_error};
 use crate::streams::{self, interrupted};
 use holding::Holding;
 use membership::Membership;
 use options::Options;
 use proto::subscribe_request::Message;
-use session::Session;
+use session::SubscribeSession;
 
 type Messages = messages::Messages<proto::SubscribeResponse>;
 
@@ -50,7 +50,7 @@ pub(super) async fn subscribe(
     shared: Arc<Shared>,
     mut requests: impl Stream<Item = Result<proto::SubscribeRequest, Status>> + Unpin,
     context: CallContext,
-    room: Room,
+    room: ResponseRoom,
     messages: Messages,
 ) -> Result<(), Error> {
     let pick = |first: proto::SubscribeRequest| match first.message? {
@@ -79,7 +79,7 @@ pub(super) async fn subscribe(
     let holding = Holding::begin(shared.session.as_ref())?;
     let membership = Membership::start(Arc::clone(&shared), options.joining(&holding));
     let group = options.group.clone();
-    let mut session = Session::new(
+    let mut session = SubscribeSession::new(
         Arc::clone(&shared),
         options,
         membership,

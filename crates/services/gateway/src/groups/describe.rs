@@ -69,14 +69,11 @@ pub(crate) async fn describe(call: &Call, group: &str) -> Result<proto::GroupDes
         return Ok(classic_group(found));
     };
     let is_missing = |error: &Error| error.code == ErrorCode::GroupIdNotFound;
-    let image = call.image();
-    if is_missing(&error) && image.has_share_groups() {
+    if is_missing(&error) {
         let described = super::share::describe(call, group).await;
         if !described.as_ref().is_err_and(is_missing) {
             return described;
         }
-    }
-    if is_missing(&error) && image.has_streams_groups() {
         let described = super::streams::describe(call, group).await;
         return described.map_err(|later| if is_missing(&later) { error } else { later });
     }

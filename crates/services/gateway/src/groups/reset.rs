@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, stream};
-use thalweg_kafka_cluster::SHARE_GROUPS_OFF;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::OffsetQuery;
 use thalweg_rpc::Error;
@@ -41,10 +40,7 @@ pub(crate) async fn reset(
     let is_share_group = match check_empty(call, group).await? {
         proto::GroupType::Share => true,
         _ if !share_group => false,
-        proto::GroupType::Unspecified if call.image().has_share_groups() => true,
-        proto::GroupType::Unspecified => {
-            return Err(Error::new(ErrorCode::UnsupportedVersion, SHARE_GROUPS_OFF).not_applied());
-        }
+        proto::GroupType::Unspecified => true,
         _ => {
             let message = format!("{} is not a share group", describe::what(group));
             return Err(Error::new(ErrorCode::GroupIdNotFound, message).not_applied());

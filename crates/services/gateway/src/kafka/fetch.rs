@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
 use thalweg_kafka::RequestContext;
-use thalweg_kafka::fetch::{Bounds, Call, Session, Topic, Wanted};
+use thalweg_kafka::fetch::{Bounds, Call, FetchSession, Topic, Wanted};
 use thalweg_kafka::messages::fetch::PartitionData;
 use thalweg_kafka::messages::{FetchRequest, FetchResponse};
 use thalweg_routes::kafka::{divergence, partition_data, refused_partition};
@@ -99,7 +99,7 @@ async fn diverged(
     checked.into_iter().flatten().collect()
 }
 
-fn resolve(backend: &KafkaBackend, context: &RequestContext, session: &mut Session<Reading>) {
+fn resolve(backend: &KafkaBackend, context: &RequestContext, session: &mut FetchSession<Reading>) {
     let (image, mut check) = (backend.parts.feed.image(), context.permit.read_checker());
     session.resolve(|topic, partition, asked| {
         let Some(target) = &mut asked.target else { return };

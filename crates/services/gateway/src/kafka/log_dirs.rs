@@ -47,7 +47,7 @@ pub(super) async fn of_brokers(
     let image = backend.image();
     let view = backend.view(&image, listener);
     let brokers: Vec<_> =
-        image.live_brokers().map(|node| node.id).filter(|id| view.stands_for(*id)).collect();
+        image.live_brokers().map(|node| node.id).filter(|id| view.answers_for(*id)).collect();
     let asked = brokers
         .into_iter()
         .map(|id| async move { (id, backend.parts.brokers.describe_storage(id, true).await) });

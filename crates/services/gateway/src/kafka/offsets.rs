@@ -65,11 +65,7 @@ async fn listed(
     until: Instant,
 ) -> Result<Option<ListedOffset>, ErrorCode> {
     let isolation = isolation.ok_or(ErrorCode::InvalidRequest)?;
-    let Some(query) =
-        offset_query(wanted.timestamp, version, backend.parts.feed.image().has_tiered_storage())?
-    else {
-        return Ok(None);
-    };
+    let query = offset_query(wanted.timestamp, version)?;
     let at = find(backend, topic, wanted.partition_index)?;
     let reader_epoch = LeaderEpoch(wanted.current_leader_epoch);
     let found = backend.parts.brokers.find_offset(at, query, isolation, reader_epoch);

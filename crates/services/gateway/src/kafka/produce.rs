@@ -7,8 +7,8 @@ use thalweg_kafka::messages::produce::{
 };
 use thalweg_kafka::messages::{ProduceRequest, ProduceResponse};
 use thalweg_kafka::{KafkaString, Reply, RequestContext, Response, all_begun_at_once};
-use thalweg_metadata_core::Image;
 use thalweg_metadata_core::config::kafka_acks;
+use thalweg_metadata_core::{Image, is_reserved_topic};
 use thalweg_record::BatchHeader;
 use thalweg_routes::kafka::{produce_code, record_errors, transaction};
 use thalweg_routes::{ProduceCall, Produced, Transaction};
@@ -92,7 +92,7 @@ fn check(
     let refused = |code: ErrorCode| Error::from(code).not_applied();
     let topic = topic.clone().map_err(refused)?;
     // Brokers take this topic's batches from gateways, which write their own events to it.
-    if image.is_reserved_topic(topic.as_str()) {
+    if is_reserved_topic(topic.as_str()) {
         let message = format!("clients cannot write to the internal topic {topic}");
         return Err(Error::new(ErrorCode::InvalidTopicException, message).not_applied());
     }

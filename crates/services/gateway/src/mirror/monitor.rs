@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_metadata_core::MIRROR_VERSION;
 use thalweg_proto::mirror::v1::DescribeMirrorsResponse;
 
 use crate::shared::Shared;
@@ -22,10 +21,8 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             () = shared.stopped() => return,
             () = tokio::time::sleep(INTERVAL) => {}
         }
-        let is_due = shared.feed.with_image(|image| {
-            image.mirrors().next().is_some()
-                || (look.is_multiple_of(IDLE_LOOKS) && image.feature_level(MIRROR_VERSION) > 0)
-        });
+        let is_due = look.is_multiple_of(IDLE_LOOKS)
+            || shared.feed.with_image(|image| image.mirrors().next().is_some());
         if is_due || !last.topics.is_empty() || !last.problems.is_empty() {
             match shared.controller.within(INTERVAL).describe_mirrors().await {
                 Ok(found) => last = found,

@@ -13,7 +13,7 @@ use thalweg_types::{
 
 use super::order::{Load, Order};
 use super::request::{Entry, Records};
-use super::token::Turn;
+use super::token::TokenTurn;
 use super::topics;
 use crate::shared::Shared;
 
@@ -55,7 +55,7 @@ impl Part {
 #[derive(Clone, Copy)]
 pub(super) enum Route<'a> {
     Plain,
-    Token(&'a Turn),
+    Token(&'a TokenTurn),
     /// Of a request with an id. The records at the sorted indexes `stored` are left out.
     Id {
         keyless: PartitionIndex,

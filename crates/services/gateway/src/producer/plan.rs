@@ -9,10 +9,9 @@ use super::delivery::Delivered;
 use super::order::{self, Load, Order};
 use super::request::ProduceRequest;
 use super::screening::Screening;
-use super::token::{Ahead, Turn};
+use super::token::{Ahead, TokenTurn};
 use super::{failure, request_ids, topics};
 use crate::shared::{Shared, unknown_topic};
-use crate::transactions::check_enabled;
 
 /// A request turned into batches.
 pub(super) struct Plan {
@@ -21,7 +20,7 @@ pub(super) struct Plan {
     pub(super) parts: Vec<Part>,
     /// The topic was created for this request: its brokers may not know it yet.
     pub(super) topic_is_new: bool,
-    pub(super) turn: Option<Turn>,
+    pub(super) turn: Option<TokenTurn>,
     /// No later request of the stream may be handed over before this one is answered.
     pub(super) goes_alone: bool,
     /// Its records may go into the same batches as those of other requests.
@@ -43,7 +42,6 @@ pub(super) async fn plan(
     let rights = shared.rights(context)?;
     if let Some(transaction) = &order.transaction {
         rights.check(Write.on_transactional_id(transaction.id.as_str()))?;
-        check_enabled(shared)?;
     }
     rights.check(Write.on_topic(order.topic.as_str()))?;
     let (partition_count, topic_is_new) =
@@ -51,7 +49,7 @@ pub(super) async fn plan(
     let turn = order.numbered.take().map(|(token, number)| {
         let image = shared.feed.image();
         let topic = image.topic(order.topic.as_str()).ok_or_else(|| unknown_topic(&order.topic))?;
-        Turn::begin(token, number, ahead, topic)
+        TokenTurn::begin(token, number, ahead, topic)
     });
     let mut turn = turn.transpose()?;
     let is_plain = order.producer.is_none()

@@ -5,10 +5,10 @@
 //! for as long as ids are remembered, a request is first routed as among 3 partitions and only looked up. What is not found is then written.
 
 use ring::digest::{Context, SHA256};
-use thalweg_metadata_core::{REQUEST_ID_LEVEL, THALWEG_VERSION, Topic};
+use thalweg_metadata_core::Topic;
 use thalweg_record::{REQUEST_ID_GRACE_MS_MAX, RequestId, stamp_producer};
 use thalweg_rpc::{CallContext, Error};
-use thalweg_types::{AgreedTime, ErrorCode, PartitionIndex};
+use thalweg_types::{AgreedTime, PartitionIndex};
 
 use super::batches::{self, Part, Route};
 use super::delivery::{self, Delivered};
@@ -59,12 +59,6 @@ pub(super) async fn route(
 /// its partition.
 fn partition_counts(shared: &Shared, order: &Order) -> Result<(u32, Vec<u32>), Error> {
     let image = shared.feed.image();
-    if image.feature_level(THALWEG_VERSION) < REQUEST_ID_LEVEL {
-        let message = format!(
-            "request ids need level {REQUEST_ID_LEVEL} of {THALWEG_VERSION}; finish the cluster's upgrade"
-        );
-        return Err(Error::new(ErrorCode::UnsupportedVersion, message).not_applied());
-    }
     if order.partition.is_some() {
         return Ok((0, Vec::new()));
     }

@@ -32,7 +32,7 @@ use super::request::{self, Unread};
 use super::sharing::Sharing;
 use super::token::{Ahead, Token};
 use crate::faults::{self, Failure, Injector};
-use crate::room::Room;
+use crate::room::ResponseRoom;
 use crate::shared::{Shared, stopping_error};
 use crate::streams::{self, Messages};
 use crate::throttle;
@@ -63,7 +63,7 @@ pub(super) fn answers(
     sharing: Arc<Sharing>,
     requests: Requests,
     (context, attempt): (CallContext, Attempt),
-    room: Room,
+    room: ResponseRoom,
     injector: Option<Arc<Injector>>,
 ) -> BoxStream<'static, Result<proto::ProduceStreamResponse, Status>> {
     streams::spawn(ANSWERS_WAITING_MAX, async move |answers| {
@@ -92,7 +92,7 @@ pub(super) fn answers(
 }
 
 /// The requests, each read only once the client owes no time. So a throttled stream holds no memory for half a request.
-fn in_turn(requests: Requests, room: &Room) -> impl Stream<Item = Result<Unread, Error>> {
+fn in_turn(requests: Requests, room: &ResponseRoom) -> impl Stream<Item = Result<Unread, Error>> {
     try_unfold(requests, move |mut requests| async move {
         if let Some(account) = &room.account {
             throttle::turn(account, ProducerBytes).await;
@@ -105,7 +105,7 @@ struct Pipeline<'a> {
     shared: &'a Shared,
     context: &'a CallContext,
     attempt: Attempt,
-    room: &'a Room,
+    room: &'a ResponseRoom,
     injector: Option<&'a Injector>,
     /// `None` once the client has sent a request before it had all responses.
     sharer: Option<Sharer<'a>>,

@@ -64,7 +64,7 @@ struct Growth {
 }
 
 /// One request of a producer with a token.
-pub(super) struct Turn {
+pub(super) struct TokenTurn {
     /// Of this request, once its batches are [counted](Self::count).
     token: Token,
     topic_index: usize,
@@ -202,7 +202,7 @@ fn checksum_of(content: &[u8]) -> [u8; 4] {
 
 // ---- Turn ----
 
-impl Turn {
+impl TokenTurn {
     pub(super) fn begin(
         sent: Token,
         number: u64,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use thalweg_controller_client::NewTopic;
-use thalweg_metadata_core::{ConfigResource, ConfigTarget};
+use thalweg_metadata_core::{ConfigResource, ConfigTarget, is_reserved_topic};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{ErrorCode, TopicName};
 
@@ -23,7 +23,7 @@ pub(super) async fn partition_count(
     order: &Order,
     context: &CallContext,
 ) -> Result<(u32, bool), Error> {
-    if shared.feed.with_image(|image| image.is_reserved_topic(order.topic.as_str())) {
+    if is_reserved_topic(order.topic.as_str()) {
         return Err(super::order::internal_topic(&order.topic));
     }
     let (count, is_new) = match shared.partition_count(&order.topic) {

@@ -24,7 +24,7 @@ use crate::groups::group_id;
 use crate::groups::offsets::GroupOffset;
 use crate::producer::token::Token;
 use crate::shared::Shared;
-use crate::transactions::{check_enabled, transactional_id};
+use crate::transactions::transactional_id;
 
 const INIT_VERSION: i16 = 5;
 /// The first version that also adds the group to the transaction.
@@ -56,7 +56,6 @@ pub(crate) async fn init(
         0 => TIMEOUT_MS_DEFAULT,
         ms => i32::try_from(ms).unwrap_or(i32::MAX),
     };
-    check_enabled(shared)?;
     let call = InitProducerIdRequest {
         transactional_id: Some(id.into()),
         transaction_timeout_ms: timeout_ms,
@@ -114,7 +113,6 @@ pub(crate) async fn add_offsets(
     rights.check(Write.on_transactional_id(id))?;
     rights.check(Read.on_group(group))?;
     positions.keys().try_for_each(|(topic, _)| rights.check(Read.on_topic(topic)))?;
-    check_enabled(shared)?;
     let count = positions.len();
     let call = TxnOffsetCommitRequest {
         transactional_id: id.into(),
@@ -214,7 +212,6 @@ pub(crate) async fn end(
             return Err(Error::invalid_request(message));
         }
     };
-    check_enabled(shared)?;
     let next = match end_as(shared, id, producer, result, context).await {
         Err(error)
             if error.code == ErrorCode::ProducerFenced && result == TransactionResult::Commit =>

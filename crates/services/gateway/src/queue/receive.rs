@@ -26,7 +26,7 @@ use super::{BYTES_DEFAULT, RECORDS_MAX};
 use crate::convert;
 use crate::drain::Draining;
 use crate::groups::share::config;
-use crate::room::Room;
+use crate::room::ResponseRoom;
 use crate::shared::{Shared, stopping_error};
 use crate::streams::{self, Messages, unreadable};
 use proto::receive_request::Message;
@@ -46,7 +46,7 @@ pub(super) fn deliveries(
     shared: Arc<Shared>,
     requests: Streaming<proto::ReceiveRequest>,
     context: CallContext,
-    room: Room,
+    room: ResponseRoom,
 ) -> BoxStream<'static, Result<Encoded<proto::ReceiveResponse>, Status>> {
     // The channel is small because acquisition locks keep running while a response waits in it.
     streams::spawn(1, async move |to| receive(&shared, requests, &context, &room, &to).await)
@@ -56,7 +56,7 @@ async fn receive(
     shared: &Arc<Shared>,
     mut requests: Streaming<proto::ReceiveRequest>,
     context: &CallContext,
-    room: &Room,
+    room: &ResponseRoom,
     responses: &Responses,
 ) -> Result<(), Error> {
     let pick = |first: proto::ReceiveRequest| match first.message? {

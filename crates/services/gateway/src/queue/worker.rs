@@ -8,7 +8,7 @@ use std::time::Duration;
 use thalweg_proto::consumer::v1::Record;
 use thalweg_proto::queue::v1 as proto;
 use thalweg_routes::Impatient;
-use thalweg_rpc::unsent::{Lease, Outlet, Share};
+use thalweg_rpc::unsent::{MessageMemory, Outlet, Share};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_share::ShareFetcher;
 use thalweg_share_core::{
@@ -25,8 +25,8 @@ use super::{acknowledge, allowed_group, error_of};
 use crate::budgets::ACQUISITION_BYTES_MAX;
 use crate::convert;
 use crate::decode::{Decoded, Form, Hidden, decode};
-use crate::idle_workers::Line;
-use crate::room::Room;
+use crate::idle_workers::WorkerLine;
+use crate::room::ResponseRoom;
 use crate::shared::{Shared, unknown_topic};
 
 const TOPICS_MAX: usize = 100;
@@ -38,19 +38,19 @@ const TURN_TIME_MAX: Duration = Duration::from_millis(500);
 pub(super) struct Worker<'a> {
     pub(super) shared: &'a Shared,
     pub(super) context: &'a CallContext,
-    pub(super) room: &'a Room,
+    pub(super) room: &'a ResponseRoom,
     pub(super) group: GroupId,
     pub(super) topics: Vec<TopicName>,
     /// The member id of the last exchange. Each exchange uses the next number: see `token.rs`.
     pub(super) member_id: ShareMemberId,
     fetcher: ShareFetcher,
     impatient: Impatient<'a>,
-    line: Line<'a>,
+    line: WorkerLine<'a>,
     /// The memory for its partitions.
     held: Option<Share>,
     /// The size of a record that was withdrawn because there was no memory for it, and then that memory.
     lacking_bytes: Option<usize>,
-    granted: Option<Lease>,
+    granted: Option<MessageMemory>,
     /// The size of the batches that its last records came in.
     acquired_bytes: usize,
 }
@@ -58,7 +58,7 @@ pub(super) struct Worker<'a> {
 /// The records of one response.
 struct Deliveries {
     deliveries: Vec<proto::Delivery>,
-    lease: Lease,
+    lease: MessageMemory,
     used_bytes: usize,
     bytes_left: usize,
     /// The size of a first record for which there is no memory.
@@ -71,7 +71,7 @@ impl<'a> Worker<'a> {
     pub(super) fn new(
         shared: &'a Shared,
         context: &'a CallContext,
-        room: &'a Room,
+        room: &'a ResponseRoom,
         group: &str,
         topics: &[String],
     ) -> Result<Self, Error> {
@@ -106,7 +106,7 @@ impl<'a> Worker<'a> {
         mut pending_acks: PendingAcks,
         records_max: u32,
         bytes_max: usize,
-    ) -> Result<(proto::ReceiveResponse, Lease), Error> {
+    ) -> Result<(proto::ReceiveResponse, MessageMemory), Error> {
         // The permissions are checked after this wait.
         let expected_bytes = if records_max > 0 { self.acquired_bytes } else { 0 };
         let mut turn =

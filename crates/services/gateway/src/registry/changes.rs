@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_metadata_core::REGISTRY_VERSION;
 use thalweg_metadata_core::access::Mode;
 use thalweg_proto::registry::v1 as proto;
 use thalweg_registry_core::{
@@ -135,9 +134,6 @@ pub(super) async fn alter_settings(
             .map_err(|_| Error::invalid_request("normalize must be true or false"))?,
         is_forced: force,
     };
-    if wanted.normalize == Some(Some(true)) {
-        check_level(call, "the setting normalize")?;
-    }
     let given = [("level", &level), ("mode", &mode), ("normalize", &normalize)].into_iter();
     let given = given.filter_map(|(name, value)| Some(format!("{name}={}", value.as_ref()?)));
     let given = Vec::from_iter(given).join(", ");
@@ -158,7 +154,6 @@ pub(super) async fn reserve_ids(
 ) -> Answer<proto::ReserveIdsResponse> {
     // All subjects share the ids.
     rights::check(call.rights()?, AlterConfigs, "")?;
-    check_level(call, "reserving ids")?;
     let id_max = (request.max_id != 0).then_some(request.max_id);
     let change = Change {
         action: "reserve-schema-ids",
@@ -167,16 +162,6 @@ pub(super) async fn reserve_ids(
         candidate: None,
     };
     Ok(proto::ReserveIdsResponse { max_id: commit(call, change).await?.0 })
-}
-
-/// For changes that a gateway of release 0.3.0 would ignore.
-fn check_level(call: Call<'_>, what: &str) -> Result<(), Refusal> {
-    match call.registry.shared.feed.with_image(|image| image.feature_level(REGISTRY_VERSION)) {
-        2.. => Ok(()),
-        _ => Err(Refusal::NotPermitted(format!(
-            "{what} needs a higher feature version: run `thalweg cluster features {REGISTRY_VERSION}=2`"
-        ))),
-    }
 }
 
 fn unix_seconds(call: Call<'_>) -> i64 {

@@ -175,7 +175,7 @@ impl<'a> Scan<'a> {
     /// From the first record that was written at `since_ms` or later. Empty if nothing was ever recorded.
     async fn since(shared: &'a Shared, since_ms: i64) -> Result<Self, Error> {
         let image = shared.feed.image();
-        if !image.is_audit_topic(AUDIT_TOPIC) || image.topic(AUDIT_TOPIC).is_none() {
+        if image.topic(AUDIT_TOPIC).is_none() {
             return Ok(Self { shared, next: Offset(0), end: Offset(0) });
         }
         let find = async |query| {

@@ -16,7 +16,7 @@ use thalweg_types::{
 };
 use tokio::time::timeout;
 
-use super::{blocking, check_enabled, describe};
+use super::{blocking, describe};
 use crate::call::Call;
 use crate::convert;
 use crate::coordinators::{non_member, shown, wait_max};
@@ -74,7 +74,6 @@ pub(crate) async fn find_hanging(
     at: &TopicPartition,
     producer_id: ProducerId,
 ) -> Result<proto::BlockingTransaction, Error> {
-    check_enabled(&call.shared)?;
     let not_open = || {
         let message = format!("producer {producer_id} has no open transaction in {at}");
         Error::new(ErrorCode::InvalidTxnState, message)

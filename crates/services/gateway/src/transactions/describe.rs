@@ -33,10 +33,6 @@ pub(crate) async fn list(
     states: impl IntoIterator<Item = State>,
     producer_ids: Vec<i64>,
 ) -> Result<Listed<proto::TransactionListing>, Error> {
-    // Coordinators of release 0.1.0 could not be asked.
-    if !call.image().has_transactions() {
-        return Ok(Listed::default());
-    }
     let name = |state| STATE_NAMES.iter().find(|(it, _)| *it == state).map(|(_, name)| *name);
     let request = ListTransactionsRequest {
         state_filters: states.into_iter().filter_map(name).map(Into::into).collect(),

@@ -56,7 +56,7 @@ impl Tap {
         self.serve_at("127.0.0.1:0".parse().unwrap(), true).unwrap()
     }
 
-    /// Without a fetch stream, it stands for a broker of release 0.4.0.
+    /// Without a fetch stream, it stands for a broker that has no room for one.
     pub(crate) fn serve_at(
         &self,
         address: SocketAddr,

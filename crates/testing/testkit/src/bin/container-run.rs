@@ -9,7 +9,7 @@
 //!   quick-start   the README's four steps, and the commands of docs/guides/quickstart.md
 //!   compose       Compose's own commands and the scripts mean one cluster
 //!   application   the sample that includes the cluster, plain and secured
-//!   last-release  clusters that 0.4.0 and the last release have made, under today's files
+//!   last-release  a cluster that the last release has made, under today's files
 //!   lost-files    a broker and controllers lose their files, and are replaced as the guides say
 //!   no-controllers  all controllers are dead for ten minutes, or THALWEG_OUTAGE_SECONDS, under the load of `cluster test`
 //!   sequences     a seeded sequence of up, down, restart, kill, scaling and rolling-restart

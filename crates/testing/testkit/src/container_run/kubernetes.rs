@@ -70,7 +70,22 @@ registry subjects/numbers-value/versions --json '{"schema": "\"long\""}'
 /// Its name, what comes before the guide's block of that name, and what after. A step that begins with `!` has no block.
 type Step = (&'static str, &'static str, &'static str);
 
-const STEPS: [Step; 13] = [
+const STEPS: [Step; 14] = [
+    (
+        "!strangers",
+        r#"as_stranger() { setpriv --reuid=1234 --regid=1234 --clear-groups "$@"; }
+           secret='others\|PRIVATE KEY'
+           cd ~
+           grep -rls "$secret" volumes | grep -q .; find volumes | grep -q others; as_stranger ls volumes/1
+           [ -z "$(as_stranger grep -rls "$secret" volumes kubelet checkout/deploy/secrets)" ]
+           [ -z "$(as_stranger find volumes kubelet 2>/dev/null | grep others)" ]
+           [ -z "$(kubectl get configmaps,pods,jobs --output yaml | grep -F -e 'PRIVATE KEY' -f "$THALWEG_PASSWORD_FILE")" ]"#,
+        r#"for pod in $(kubectl get pods --field-selector status.phase=Running --output 'jsonpath={..podIP}'); do
+               for scheme in http https; do curl -ks --max-time 5 $scheme://$pod:8080/{metrics,readyz,readyz?cluster,topics,v1/topics/others/records} || true; done
+               for scheme in http https; do env -u THALWEG_USER -u THALWEG_PASSWORD_FILE thalweg topic list --bootstrap $scheme://$pod:50051 2>&1 || true; done
+           done >answers
+           grep -q '^thalweg_ready' answers; [ -z "$(grep others answers)" ]"#,
+    ),
     ("restart", "", "settled"),
     (
         "upgrade",

@@ -53,7 +53,7 @@ pub(super) fn elect(cluster: &mut Cluster, lone: usize, missed: usize, serve: im
     change_metadata(cluster);
 }
 
-/// Without a kill, after which a controller of release 0.5.0 may refuse to start. A stopping controller names no successor either.
+/// A stopping controller names no successor.
 fn stop(cluster: &mut Cluster, controller: usize) {
     let party = Party::Controller(controller);
     assert!(cluster.terminate(party).success(), "{}", cluster.log(party));

@@ -174,12 +174,8 @@ fn a_group_of_release_0_5_0_reads_a_partition_that_is_added_after_the_upgrade() 
     assert!(server.terminate().success());
     server.set_program(new);
     server.restart();
-    let setting = format!("config set group group {CONFIG}");
-    let refusal = finish(&mut server.command_of(&setting), b"").expect_failure();
-    assert!(refusal.contains("thalweg.version=5"), "{refusal}");
     wait_until("the group is loaded", || lag(&server, "group", 0)["committed_offset"] == 1);
-    server.ok("cluster features --latest");
-    server.ok(&setting);
+    server.ok(&format!("config set group group {CONFIG}"));
     assert_eq!(lag(&server, "group", 0)["committed_offset"], 1);
     grow(&server);
     assert_reads_the_added_partition(&subscribe(&server, "group", "consumer"));

@@ -101,60 +101,15 @@ fn a_release_is_refused_for_a_wrong_program_tag_or_folder() {
 }
 
 #[test]
-fn the_scripts_move_a_cluster_off_the_quick_image_only_on_request() {
-    let Some(shell) = Shell::open("the choice of an image") else { return };
-    // This stand-in for Docker knows only what the variables of a case say. A container is named like its image.
-    let trial = r#"
-        docker() {
-            case "$*" in
-                "image inspect "*:quick) [ -n "${quick:-}" ] ;;
-                "image inspect "*:latest) [ -n "${latest:-}" ] && echo "$latest" ;;
-                "volume inspect "*_controller-1) [ -n "${data:-}" ] ;;
-                "ps "*) for tag in ${running:-}; do echo "thalweg:$tag"; done ;;
-                "inspect "*) echo "${*: -1}" ;;
-                "compose "*) echo "runs $THALWEG_IMAGE" ;;
-                *) false ;;
-            esac
-        }
-        { echo '#!/usr/bin/env bash'; declare -f docker; echo 'docker "$@"'; } >docker
-        chmod +x docker
-        PATH="$PWD:$PATH"
-        unset THALWEG_IMAGE THALWEG_RELEASE
-        export COMPOSE_ENV_FILES="$PWD/choices"
-        : >choices
-        eval "$CASE" '"$COMPOSE" up' 2>&1 || true"#;
-    let compose = repository().join("scripts/compose");
-    let (quick, latest) = ("runs thalweg:quick", "runs thalweg:latest");
-    for (case, expected) in [
-        ("", latest),
-        ("quick=1", latest),
-        ("THALWEG_IMAGE=thalweg:quick", quick),
-        ("quick=1 data=1", quick),
-        ("quick=1 data=1 latest=0.5.0 running=quick", quick),
-        ("quick=1 data=1 running=quick THALWEG_RELEASE=1", latest),
-        ("quick=1 data=1 latest=0.5.0 running='quick latest'", latest),
-        ("quick=1 data=1 latest=0.4.0", latest),
-        ("echo THALWEG_IMAGE=thalweg:latest >choices; quick=1 data=1", latest),
-        ("echo THALWEG_IMAGE=thalweg:quick >choices; quick=1 data=1 latest=0.5.0", quick),
-        ("echo THALWEG_IMAGE=thalweg:quick >choices; THALWEG_RELEASE=1", latest),
-        ("quick=1 data=1 latest=0.5.0", "may have run on thalweg:quick"),
-    ] {
-        let printed = shell.run(trial, &[("CASE", case.as_ref()), ("COMPOSE", compose.as_ref())]);
-        assert!(printed.contains(expected), "{case}: {printed}");
-    }
-}
-
-#[test]
 fn the_scripts_keep_choices_in_env_however_it_was_saved_and_need_no_tool_that_macos_lacks() {
     let Some(shell) = Shell::open("the choices of a Compose cluster") else { return };
-    // This stand-in for Docker has the image, no containers, and the numbers that release 0.4.0 has kept.
+    // This stand-in for Docker has the image, and no containers.
     let trial = r#"
         cp -R "$SOURCE/scripts" .
         mkdir deploy
         docker() {
             case "$*" in
-                "volume inspect "*broker*_scale) echo 4 ;;
-                "volume inspect "*_scale | "volume rm "* | "image inspect "*:latest | "ps "* | "compose "*) ;;
+                "image inspect "*:latest | "ps "* | "compose "*) ;;
                 *) false ;;
             esac
         }
@@ -167,7 +122,7 @@ fn the_scripts_keep_choices_in_env_however_it_was_saved_and_need_no_tool_that_ma
         unset THALWEG_IMAGE
 
         printf '\357\273\277export THALWEG_GRPC_PORT = "1" # mine\r\n\r\nOTHER=$(kept)\r\nTHALWEG_BUCKET=1' >.env
-        THALWEG_KAFKA_PORT=2 THALWEG_MIRROR='/a b' scripts/cluster up
+        THALWEG_KAFKA_PORT=2 THALWEG_BROKERS=4 THALWEG_MIRROR='/a b' scripts/cluster up
         cp .env once
         scripts/cluster up | grep ':2, gRPC on .*:1,'
         cmp once deploy/.env

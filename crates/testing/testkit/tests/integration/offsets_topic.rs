@@ -3,7 +3,6 @@
 pub(crate) mod commits;
 mod growth;
 mod takeover;
-mod upgrade;
 
 pub(crate) const OFFSETS: &str = "__consumer_offsets";
 

@@ -14,12 +14,12 @@ use crate::header::BatchHeader;
 pub struct RecordsCursor {
     header: BatchHeader,
     buffer: Bytes,
-    place: Place,
+    place: CursorState,
 }
 
 /// The state of a [`RecordsIter`], without its borrow.
 #[derive(Debug, Clone, Copy)]
-struct Place {
+struct CursorState {
     left_bytes: usize,
     index: i32,
     last_delta: i32,
@@ -33,7 +33,7 @@ impl RecordsCursor {
             Cow::Borrowed(stored) => batch.slice_ref(stored),
             Cow::Owned(decompressed) => decompressed.into(),
         };
-        let place = Place { left_bytes: buffer.len(), index: 0, last_delta: -1 };
+        let place = CursorState { left_bytes: buffer.len(), index: 0, last_delta: -1 };
         Ok(Self { header: records.header, buffer, place })
     }
 
@@ -54,7 +54,7 @@ impl RecordsCursor {
     pub fn read(&mut self) -> Result<Option<(&BatchHeader, &Bytes, Record<'_>)>, BatchError> {
         let mut iter = self.place.iter(self.header, &self.buffer);
         let Some(record) = iter.next().transpose()? else { return Ok(None) };
-        self.place = Place::of(&iter);
+        self.place = CursorState::of(&iter);
         Ok(Some((&self.header, &self.buffer, record)))
     }
 
@@ -65,13 +65,13 @@ impl RecordsCursor {
     ) -> Result<(), BatchError> {
         let mut iter = self.place.iter(self.header, &self.buffer);
         while iter.next().transpose()?.is_some_and(|record| take(&record)) {
-            self.place = Place::of(&iter);
+            self.place = CursorState::of(&iter);
         }
         Ok(())
     }
 }
 
-impl Place {
+impl CursorState {
     #[inline]
     fn of(iter: &RecordsIter<'_>) -> Self {
         Self { left_bytes: iter.rest.len(), index: iter.index, last_delta: iter.last_delta }

@@ -7,7 +7,7 @@ use thalweg_client_core::key_order::Ticket;
 use thalweg_types::TopicPartition;
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 
-use crate::listener::ledger::Lease;
+use crate::listener::ledger::LedgerClaim;
 use crate::listener::work::Verdict;
 
 #[derive(Default)]
@@ -27,7 +27,7 @@ struct Task {
 
 pub(super) enum Report {
     Worked(Vec<Ticket>, Verdict),
-    Claimed(Arc<Lease>),
+    Claimed(Arc<LedgerClaim>),
 }
 
 impl Tasks {

@@ -70,7 +70,7 @@ pub(super) struct Hold {
 /// With its partition and first offset.
 type Held = (Share, i64, Hold);
 
-struct Session {
+struct QueueSession {
     member: Arc<Member>,
     node: NodeId,
     /// With the epoch of the next request.
@@ -91,7 +91,7 @@ pub(super) async fn run(
     let mut backoff = member.cluster.backoff();
     // Between two tries of an acknowledgement, so that one partition cannot hold up the others.
     let mut must_fetch = false;
-    let mut session = Session {
+    let mut session = QueueSession {
         member: Arc::clone(&member),
         node,
         open: None,
@@ -170,7 +170,7 @@ impl Hold {
     }
 }
 
-impl Session {
+impl QueueSession {
     /// In the order of partitions and offsets.
     fn held(&self) -> Vec<Held> {
         let holds = self.member.holds.borrow();

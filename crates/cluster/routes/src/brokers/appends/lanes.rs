@@ -129,7 +129,7 @@ struct Lane {
 #[derive(Debug)]
 struct Entry {
     batch: NewBatch,
-    place: Place,
+    place: LanePosition,
     /// An earlier attempt to send it had an unknown outcome.
     is_in_doubt: bool,
     /// `None`: nobody waits for the verdict any more.
@@ -139,7 +139,7 @@ struct Entry {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum LanePosition {
     Waiting,
     Queued,
     /// By its number in the stream.
@@ -207,7 +207,7 @@ impl Lanes {
         let (verdict, receiver) = oneshot::channel();
         let entry = Entry {
             batch,
-            place: Place::Waiting,
+            place: LanePosition::Waiting,
             is_in_doubt: false,
             verdict: Some(verdict),
             charged_to: leader.node,
@@ -224,7 +224,7 @@ impl Lanes {
     pub(super) fn give_up(&mut self, ticket: Ticket, is_final: bool) -> Option<Error> {
         let lane = self.lanes.get_mut(&ticket.lane)?;
         let entry = lane.entries.get_mut(&ticket.position)?;
-        if matches!(entry.place, Place::Sent(_)) {
+        if matches!(entry.place, LanePosition::Sent(_)) {
             if is_final {
                 entry.verdict = None;
             }
@@ -384,8 +384,8 @@ impl Lanes {
             .entries
             .iter()
             .filter_map(|(position, entry)| match entry.place {
-                Place::Sent(number) => Some((*position, number)),
-                Place::Waiting | Place::Queued => None,
+                LanePosition::Sent(number) => Some((*position, number)),
+                LanePosition::Waiting | LanePosition::Queued => None,
             })
             .collect();
         lane.sent_count = 0;
@@ -425,7 +425,7 @@ impl Lanes {
         };
         lane.route = Some(route);
         for (position, entry) in lane.entries.range_mut(lane.waiting_from..) {
-            entry.place = Place::Queued;
+            entry.place = LanePosition::Queued;
             stream.queue(Queued { lane: id, position: *position, round: route.round });
         }
         lane.waiting_from = lane.next_position;
@@ -443,7 +443,7 @@ impl Lanes {
     /// The partition is gone: unsent batches fail, and the broker answers those already sent.
     pub(super) fn end(&mut self, id: LaneId, error: &Error) {
         let Some(lane) = self.lanes.get(&id) else { return };
-        let unsent = lane.entries.iter().filter(|(_, entry)| entry.place == Place::Waiting);
+        let unsent = lane.entries.iter().filter(|(_, entry)| entry.place == LanePosition::Waiting);
         let unsent: Vec<u64> = unsent.map(|(position, _)| *position).collect();
         for position in unsent {
             self.finish(Ticket { lane: id, position }, Err(error.clone()));
@@ -462,8 +462,8 @@ impl Lanes {
         let pause = RETRY_PAUSE_FIRST.saturating_mul(1 << lane.tries.min(16)).min(RETRY_PAUSE_MAX);
         lane.tries += 1;
         lane.stall = Some(Stall { refused_by, retry_at: now + pause, drain_until: None, error });
-        for entry in lane.entries.values_mut().filter(|entry| entry.place == Place::Queued) {
-            entry.place = Place::Waiting;
+        for entry in lane.entries.values_mut().filter(|entry| entry.place == LanePosition::Queued) {
+            entry.place = LanePosition::Waiting;
         }
         lane.waiting_from = 0;
         self.stalled.insert(id);
@@ -564,11 +564,11 @@ impl Lanes {
             let Some(lane) = self.lanes.get_mut(&queued.lane) else { continue };
             let is_current = lane.route.is_some_and(|route| route.round == queued.round);
             let Some(entry) = lane.entries.get_mut(&queued.position) else { continue };
-            if !is_current || entry.place != Place::Queued {
+            if !is_current || entry.place != LanePosition::Queued {
                 continue;
             }
             let ticket = Ticket { lane: queued.lane, position: queued.position };
-            entry.place = Place::Sent(link.send(Sent::Lane(ticket)));
+            entry.place = LanePosition::Sent(link.send(Sent::Lane(ticket)));
             lane.sent_count += 1;
             return Taken::Batch {
                 target: lane.target.clone(),
@@ -653,7 +653,7 @@ impl Lanes {
         if !is_waited_for || !is_retried(&error, entry.batch.is_idempotent) {
             return self.finish(ticket, Err(error));
         }
-        entry.place = Place::Waiting;
+        entry.place = LanePosition::Waiting;
         entry.is_in_doubt |= error.outcome == Outcome::Unknown;
         lane.waiting_from = lane.waiting_from.min(ticket.position);
         self.stall(ticket.lane, refused_by, error, now);

@@ -13,7 +13,7 @@ use thalweg_types::IsolationLevel;
 use tonic::transport::Channel;
 
 use super::inbox::Answer;
-use super::session::Session;
+use super::session::LinkSession;
 use crate::target::Target;
 use crate::wire::encode_refusal;
 use crate::wire::fetch::{Assembly, PATH, encode_request};
@@ -39,9 +39,9 @@ pub(crate) async fn fetch_once(channel: Channel, target: &Target, wanted: Wanted
     assembly.finish().pop().expect("one answer for each partition")
 }
 
-/// Does the job of a fetch stream. Watches that begin together share one call, which waits at most `wait_max`. No call is cancelled,
+/// Does the job of a fetch stream. Watches that begin together share one call. No call is cancelled,
 /// because a broker closes a connection with many resets.
-pub(super) async fn carry(session: &Session, channels: &[Channel], wait_max: Duration) -> ! {
+pub(super) async fn carry(session: &LinkSession, channels: &[Channel]) -> ! {
     session.decline();
     let (mut calls, mut channels) = (FuturesUnordered::new(), channels.iter().cycle());
     loop {
@@ -49,7 +49,7 @@ pub(super) async fn carry(session: &Session, channels: &[Channel], wait_max: Dur
             biased;
             Some(()) = calls.next() => {}
             message = poll_fn(|context| session.poll_request(context)) => {
-                for ((items, request), channel) in split(message, wait_max).into_iter().zip(&mut channels) {
+                for ((items, request), channel) in split(message).into_iter().zip(&mut channels) {
                     calls.push(answer(session, channel.clone(), items, request));
                 }
             }
@@ -57,16 +57,11 @@ pub(super) async fn carry(session: &Session, channels: &[Channel], wait_max: Dur
     }
 }
 
-fn split(
-    message: proto::FetchStreamRequest,
-    wait_max: Duration,
-) -> Vec<(Items, proto::FetchRequest)> {
-    let wait_ms_max = u32::try_from(wait_max.as_millis()).unwrap_or(u32::MAX);
+fn split(message: proto::FetchStreamRequest) -> Vec<(Items, proto::FetchRequest)> {
     let mut groups = BTreeMap::new();
     for watch in message.watches {
         let Some(mut request) = watch.request else { continue };
         let partitions = std::mem::take(&mut request.partitions);
-        request.max_wait_ms = request.max_wait_ms.min(wait_ms_max);
         let group = groups.entry((request.isolation_level, request.followers_too));
         let (numbers, shared) = group.or_insert_with(|| (Vec::new(), request));
         numbers.push(watch.number);
@@ -77,7 +72,12 @@ fn split(
     reads.chain(groups.into_values().map(|(numbers, it)| (Items::Watches(numbers), it))).collect()
 }
 
-async fn answer(session: &Session, channel: Channel, items: Items, request: proto::FetchRequest) {
+async fn answer(
+    session: &LinkSession,
+    channel: Channel,
+    items: Items,
+    request: proto::FetchRequest,
+) {
     let piece = |number, partitions| proto::StreamAnswer {
         number,
         partitions,

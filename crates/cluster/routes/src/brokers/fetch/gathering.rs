@@ -10,7 +10,7 @@ mod part;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_kafka::fetch::{Bounds, FetchMemory, Lease, Wanted};
+use thalweg_kafka::fetch::{AnswerMemory, Bounds, FetchMemory, Wanted};
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_record::Batches;
 use thalweg_rpc::Error;
@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep_until};
 use super::inbox::{Event, Inbox};
 use super::kept::Origin;
 use super::route::Router;
-use super::session::Session;
+use super::session::LinkSession;
 use crate::brokers::reads::Reads;
 use crate::calls::{FetchCall, FetchPartition, FetchedPartition};
 use crate::errors;
@@ -59,7 +59,7 @@ pub(super) struct Gathering<'a, 'm> {
     /// When the last read was sent.
     asked_at: Instant,
     memory: Option<&'m FetchMemory>,
-    lease: Lease,
+    lease: AnswerMemory,
     leased_bytes: usize,
 }
 
@@ -75,7 +75,7 @@ pub(super) enum Restart<'m> {
 
 /// The partitions that go to one broker in one read.
 struct Share {
-    session: Arc<Session>,
+    session: Arc<LinkSession>,
     indexes: Vec<usize>,
 }
 
@@ -85,7 +85,7 @@ impl<'a, 'm> Gathering<'a, 'm> {
         call: &'a FetchCall,
         topic_ids: &[Option<TopicId>],
         memory: Option<&'m FetchMemory>,
-        (lease, leased_bytes): (Lease, usize),
+        (lease, leased_bytes): (AnswerMemory, usize),
     ) -> Self {
         let part = |(asked, &topic_id): (&FetchPartition, _)| {
             let at = TopicPartition { topic: asked.topic.clone(), partition: asked.partition };

@@ -17,7 +17,7 @@ use thalweg_types::{IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicId
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
-use super::session::{Session, Watched};
+use super::session::{LinkSession, Watched};
 use crate::fetched::Fetched;
 use crate::wire::fetch::PIECE_BYTES;
 
@@ -53,7 +53,7 @@ pub struct Origin {
     pub(crate) log: Log,
     pub(crate) arrivals: Arrivals,
     /// Where a partition without new records is watched.
-    pub(super) watch: Option<(Arc<Session>, Watched)>,
+    pub(super) watch: Option<(Arc<LinkSession>, Watched)>,
 }
 
 #[derive(Debug)]

@@ -16,14 +16,11 @@ use tonic::transport::Channel;
 
 use super::calls;
 use super::kept::Kept;
-use super::session::Session;
+use super::session::LinkSession;
 use crate::errors;
 
-/// A broker that has declined the stream is asked again this often, because it may have been upgraded.
+/// A broker that has declined the stream is asked again this often, because another may have ended.
 const UPGRADE_PAUSE: Duration = Duration::from_secs(5);
-
-/// A broker of release 0.4.0 lets its calls finish before it stops, so they must be short.
-const OLD_BROKER_WAIT: Duration = Duration::from_millis(500);
 
 /// How a broker is reached.
 pub(crate) struct Way {
@@ -35,19 +32,19 @@ pub(crate) struct Way {
 /// Dropping it closes the session.
 #[derive(Debug)]
 pub(crate) struct Link {
-    pub(crate) session: Arc<Session>,
+    pub(crate) session: Arc<LinkSession>,
     _task: JoinSet<()>,
 }
 
 /// Closes the session even if its task is dropped.
-struct Closing(Arc<Session>);
+struct Closing(Arc<LinkSession>);
 
 impl Link {
     /// Connects in the background. The session takes requests at once.
     pub(crate) fn open(runtime: &Handle, feed: Feed, kept: Arc<Kept>, way: Way) -> Self {
         let mut changed = feed.changed();
         changed.mark_unchanged();
-        let session = Arc::new(Session::new(feed, kept));
+        let session = Arc::new(LinkSession::new(feed, kept));
         let closing = Closing(Arc::clone(&session));
         let carrying = async move {
             let session = &closing.0;
@@ -71,10 +68,8 @@ impl Link {
     }
 }
 
-async fn carry(session: &Arc<Session>, way: Way) -> Result<!, Error> {
-    let Some((dialer, address)) = &way.address else {
-        calls::carry(session, &way.channels, Duration::MAX).await
-    };
+async fn carry(session: &Arc<LinkSession>, way: Way) -> Result<!, Error> {
+    let Some((dialer, address)) = &way.address else { calls::carry(session, &way.channels).await };
     let connect = || frames::connect_for(Protocol::Fetches, dialer, address, Role::Broker);
     if let Some(connection) = connect().await? {
         return carry_frames(session, connection).await;
@@ -90,13 +85,13 @@ async fn carry(session: &Arc<Session>, way: Way) -> Result<!, Error> {
     let connection = tokio::select! {
         biased;
         connection = upgraded => connection,
-        never = calls::carry(session, &way.channels, OLD_BROKER_WAIT) => return Ok(never),
+        never = calls::carry(session, &way.channels) => return Ok(never),
     };
     session.upgrade();
     carry_frames(session, connection).await
 }
 
-async fn carry_frames(session: &Arc<Session>, connection: Connection) -> Result<!, Error> {
+async fn carry_frames(session: &Arc<LinkSession>, connection: Connection) -> Result<!, Error> {
     let (mut responses, sender) =
         connection.split_lasting::<proto::FetchStreamResponse>(MESSAGE_BYTES_MAX);
     let asking = Arc::clone(session);

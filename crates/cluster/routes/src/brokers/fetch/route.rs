@@ -7,7 +7,7 @@ use thalweg_rpc::Error;
 use thalweg_types::{IsolationLevel, NodeId, PartitionEpoch, TopicPartition};
 
 use super::kept::Log;
-use super::session::Session;
+use super::session::LinkSession;
 use crate::brokers::reads::{Reads, leader, nearest};
 use crate::errors;
 use crate::target::Target;
@@ -20,7 +20,7 @@ pub(super) struct Placement {
 }
 
 pub(super) struct Route {
-    pub(super) session: Arc<Session>,
+    pub(super) session: Arc<LinkSession>,
     pub(super) placement: Placement,
     pub(super) is_follower: bool,
 }
@@ -30,7 +30,7 @@ pub(super) struct Router<'a> {
     reads: &'a Reads,
     image: Arc<Image>,
     isolation: IsolationLevel,
-    sessions: Vec<(NodeId, Arc<Session>)>,
+    sessions: Vec<(NodeId, Arc<LinkSession>)>,
 }
 
 impl Placement {
@@ -71,7 +71,7 @@ impl<'a> Router<'a> {
         Ok(Route { session: self.session(leader)?, placement, is_follower: false })
     }
 
-    fn session(&mut self, node: NodeId) -> Result<Arc<Session>, Error> {
+    fn session(&mut self, node: NodeId) -> Result<Arc<LinkSession>, Error> {
         if let Some((_, session)) = self.sessions.iter().find(|(known, _)| *known == node) {
             return Ok(Arc::clone(session));
         }

@@ -36,7 +36,7 @@ const MESSAGE_PARTITIONS: usize = 4096;
 const SHARE_POLL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-pub(crate) struct Session {
+pub(crate) struct LinkSession {
     state: Mutex<State>,
 }
 
@@ -66,9 +66,9 @@ struct State {
 }
 
 /// Cancels a share wait when it is dropped, because the broker reserves records for the member that it wakes.
-struct ShareWait<'a>(&'a Session, u64);
+struct ShareWait<'a>(&'a LinkSession, u64);
 
-impl Session {
+impl LinkSession {
     pub(super) fn new(feed: Feed, kept: Arc<Kept>) -> Self {
         let state = State {
             feed,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::slice;
 
-use super::{Check, Place, Placed, Proof};
+use super::{Check, ModelNode, Placed, Proof};
 use crate::json_schema::model::{Limit, NOTHING, Rule, Test};
 use crate::json_schema::validate::decide;
 use crate::json_schema::value::{
@@ -18,7 +18,7 @@ static CONSTANTS: [Value; 3] = [Value::Null, Value::Bool(false), Value::Bool(tru
 pub(super) struct Case<'a> {
     pub(super) kinds: Kinds,
     /// The value is valid for these nodes, and so passes these rules.
-    pub(super) nodes: BTreeSet<Place>,
+    pub(super) nodes: BTreeSet<ModelNode>,
     pub(super) rules: Vec<Placed<'a>>,
     /// The `anyOf`s and `oneOf`s among the rules whose branch is still open.
     pub(super) unions: Vec<Placed<'a>>,
@@ -87,7 +87,7 @@ impl<'a> Case<'a> {
             .is_some_and(|lower| !lower.admits(&upper.value) || !upper.admits(&lower.value))
     }
 
-    fn exclusions(&self) -> impl Iterator<Item = Place> {
+    fn exclusions(&self) -> impl Iterator<Item = ModelNode> {
         self.excluded.iter().flat_map(|(rule, kept)| {
             rule.children().enumerate().filter(move |it| Some(it.0) != *kept).map(|it| it.1)
         })
@@ -104,7 +104,7 @@ impl<'a> Check<'a> {
     pub(super) fn extend(
         &mut self,
         case: &Case<'a>,
-        nodes: &[Place],
+        nodes: &[ModelNode],
     ) -> Result<Case<'a>, Exhausted> {
         let (mut case, mut pending) = (self.copy(case)?, nodes.to_vec());
         while let Some(place) = pending.pop() {
@@ -154,7 +154,7 @@ impl<'a> Check<'a> {
     }
 
     /// Whether no value of `case` is valid for `node`.
-    pub(super) fn excludes(&mut self, case: &Case<'a>, node: Place) -> Proof {
+    pub(super) fn excludes(&mut self, case: &Case<'a>, node: ModelNode) -> Proof {
         let both = self.extend(case, &[node])?;
         self.is_empty(&both)
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Case, Check, Fault, Place, Placed, Proof};
+use super::{Case, Check, Fault, ModelNode, Placed, Proof};
 use crate::json_schema::model::{ANYTHING, Id, NOTHING, Test};
 use crate::json_schema::value::weight;
 use crate::json_schema::{Step, show};
@@ -100,7 +100,7 @@ impl<'a> Check<'a> {
     }
 
     /// The nodes that a member with this name is certainly valid for.
-    fn member(&mut self, case: &Case<'a>, name: &str) -> Result<Vec<Place>, Exhausted> {
+    fn member(&mut self, case: &Case<'a>, name: &str) -> Result<Vec<ModelNode>, Exhausted> {
         let mut nodes = Vec::new();
         self.meter.spend(weight(name) * case.rules.len().div_ceil(4))?;
         for Placed { side, rule } in
@@ -172,8 +172,8 @@ impl<'a> Check<'a> {
     /// Proves a claim about a member or an item. If one side allows any value or none, that is reported as the fault.
     fn part(
         &mut self,
-        writers: Vec<Place>,
-        reader: Place,
+        writers: Vec<ModelNode>,
+        reader: ModelNode,
         declared: Declared,
         item: bool,
     ) -> Proof {

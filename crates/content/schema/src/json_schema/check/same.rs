@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::mem::discriminant;
 
-use super::{Check, Place, Placed, Proof};
+use super::{Check, ModelNode, Placed, Proof};
 use crate::json_schema::model::{Rule, Test};
 
 impl<'a> Check<'a> {
     /// Decides all pairs of nodes that it meets, so that each is compared once, also in a cycle.
-    pub(super) fn same(&mut self, a: Place, b: Place) -> Proof {
+    pub(super) fn same(&mut self, a: ModelNode, b: ModelNode) -> Proof {
         if let Some(known) = self.same.get(&(a, b)) {
             return Ok(*known);
         }

@@ -1,6 +1,6 @@
 //! `anyOf` and `oneOf`, on either side.
 
-use super::{Case, Check, Fault, Place, Placed, Proof};
+use super::{Case, Check, Fault, ModelNode, Placed, Proof};
 use crate::json_schema::model::Test;
 use crate::json_schema::value::type_names;
 
@@ -60,7 +60,7 @@ impl<'a> Check<'a> {
 
     fn finds_branch(&mut self, case: &Case<'a>, reader: Placed<'a>) -> Proof {
         self.meter.spend(reader.rule.children.len() / 8)?;
-        let mut open: Vec<(usize, Place)> = reader.children().enumerate().collect();
+        let mut open: Vec<(usize, ModelNode)> = reader.children().enumerate().collect();
         open.retain(|it| self.node(it.1).reach.some & case.kinds != 0);
         if let [(_, only)] = open[..] {
             return self.fits(case, only);
@@ -91,7 +91,7 @@ impl<'a> Check<'a> {
         &mut self,
         case: &Case<'a>,
         reader: Placed<'a>,
-        open: &[(usize, Place)],
+        open: &[(usize, ModelNode)],
     ) -> Proof {
         if self.is_done() {
             return Ok(false);

@@ -170,13 +170,14 @@ fn a_negative_commit_asks_for_the_reset_policy() {
 }
 
 #[test]
-fn nothing_is_stored_before_the_level_and_quiet_groups_get_it_when_it_rises() {
+fn quiet_groups_of_an_earlier_release_get_their_first_uses_when_they_are_loaded() {
     let mut world = World::new(&[("t", 2), ("other", 1)]);
     commit_in(&mut world, "other", 0, 5);
     let member = world.stable(1).remove(0);
     world.keep(&member, 2 * CLEANUP_MS);
     assert_eq!(stored(&world), 0);
-    world.change_topics(|topics| topics.stores_first_uses = true);
+    world.topics.stores_first_uses = true;
+    world.reload();
     world.pass(0);
     assert_eq!(stored(&world), 2);
     grow(&mut world, 3);

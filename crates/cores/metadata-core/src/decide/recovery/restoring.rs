@@ -1,11 +1,10 @@
 //! Builds the metadata records that make the controllers' image (`self`) match `source`, the broker's copy that a recovery (C7) restores.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use thalweg_types::{CoordinatorEpoch, NodeId, Offset, TopicIdPartition, TopicName};
 
 use super::{EPOCHS_SKIPPED, Inventory};
-use crate::features::{LINEAGE_LEVEL, THALWEG_VERSION};
 use crate::image::{Image, Topic};
 use crate::key::Key;
 use crate::record::{ConfigResource, NodeRole, Record, Registration};
@@ -20,11 +19,7 @@ pub(super) struct Topics {
 impl Image {
     /// Records that copy the source's users, ACLs and quotas and the node and voter ids it has used up, and raise features to its versions.
     pub(super) fn settings_as_in(&self, source: &Self) -> Vec<Record> {
-        let mut levels = BTreeMap::from([(THALWEG_VERSION, LINEAGE_LEVEL)]);
-        for (name, level) in source.features() {
-            levels.entry(name).and_modify(|own| *own = level.max(*own)).or_insert(level);
-        }
-        let raised = levels.into_iter().filter(|(name, level)| *level > self.feature_level(name));
+        let raised = source.features().filter(|(name, level)| *level > self.feature_level(name));
         let raised = raised.map(|(name, level)| Record::FeatureSet { name: name.into(), level });
         let is_meant = |key: &Key| matches!(key, Key::Security(_));
         let is_taken = |key: &Key| matches!(key, Key::NodeId(_) | Key::RetiredVoter(_));

@@ -5,7 +5,7 @@ use thalweg_types::Moment;
 use super::*;
 use crate::Degradation::{self, ClockWrong, CutOff, DiskDead, DiskFull, DiskHangs, DiskSlow};
 use crate::health::Health;
-use crate::{Flush, HealthReport, THALWEG_VERSION};
+use crate::{Flush, HealthReport};
 
 const TIMEOUT_MS: u64 = 9_000;
 const BEAT_MS: u64 = 250;
@@ -265,16 +265,13 @@ fn a_disk_whose_every_flush_is_slow_hands_over_although_the_others_stall() {
 }
 
 #[test]
-fn a_disk_that_has_hung_for_long_is_dead_unless_release_0_5_may_read_the_facts() {
-    for (level, cause) in [(5, DiskDead), (4, DiskHangs)] {
-        let mut it = Watched::of_brokers(3);
-        it.cluster.commit(&[Record::FeatureSet { name: THALWEG_VERSION.to_owned(), level }]);
-        for ms in (0..100_000).step_by(250) {
-            it.report(BEAT_MS, &[waiting(ms)]);
-            assert!(ms >= 10 * TIMEOUT_MS || it.cluster.image.is_up(NodeId(1)), "{ms}");
-        }
-        assert_eq!(it.degraded(), [(1, cause)]);
+fn a_disk_that_has_hung_for_long_is_dead() {
+    let mut it = Watched::of_brokers(3);
+    for ms in (0..100_000).step_by(250) {
+        it.report(BEAT_MS, &[waiting(ms)]);
+        assert!(ms >= 10 * TIMEOUT_MS || it.cluster.image.is_up(NodeId(1)), "{ms}");
     }
+    assert_eq!(it.degraded(), [(1, DiskDead)]);
 }
 
 #[test]
@@ -375,21 +372,5 @@ fn a_pause_of_the_broker_confirms_no_symptom() {
     it.report(BEAT_MS, &[waiting(6_000)]);
     it.now_ms += 7_000;
     it.report(2 * BEAT_MS, &[waiting(13_000)]);
-    assert_eq!(it.degraded(), []);
-}
-
-#[test]
-fn nothing_is_decided_that_release_0_3_could_not_follow() {
-    let mut it = Watched::of_brokers(3);
-    it.cluster.commit(&[Record::FeatureSet { name: THALWEG_VERSION.to_owned(), level: 2 }]);
-    it.report(60_000, &[full()]);
-    assert_eq!((it.degraded(), it.roles("t")), (vec![], (1, vec![1, 2, 3])));
-}
-
-#[test]
-fn no_clock_is_blamed_while_release_0_4_may_read_the_facts() {
-    let mut it = Watched::of_brokers(3);
-    it.cluster.commit(&[Record::FeatureSet { name: THALWEG_VERSION.to_owned(), level: 3 }]);
-    it.report(60_000, &[with_wrong_clock()]);
     assert_eq!(it.degraded(), []);
 }

@@ -1,10 +1,8 @@
 //! Features: what a new cluster has, and how levels move.
 
 use super::*;
-use crate::{
-    FeatureRefusal, FeatureUpdate, GROUP_VERSION, Holdout, SECURITY_VERSION, SHARE_VERSION,
-    THALWEG_VERSION, TRANSACTION_VERSION,
-};
+use crate::access::SecurityFact;
+use crate::{FEATURES, FeatureRefusal, FeatureUpdate, GROUP_VERSION, Holdout, THALWEG_VERSION};
 
 fn to(name: &str, level: i16, may_lower: bool) -> FeatureUpdate {
     FeatureUpdate { name: name.to_owned(), level, may_lower }
@@ -18,34 +16,27 @@ fn quorum(others: &[Option<SupportedFeatures>]) -> QuorumSupport {
     }
 }
 
+/// What release 0.6.0 supports.
+fn previous() -> SupportedFeatures {
+    let highest = |name| if name == GROUP_VERSION { 1 } else { 0 };
+    FEATURES.iter().map(|it| (it.name.to_owned(), 0..=it.level_min.max(highest(it.name)))).collect()
+}
+
 fn old(node: RegisterNode) -> RegisterNode {
-    RegisterNode { features: SupportedFeatures::default(), ..node }
+    RegisterNode { features: previous(), ..node }
 }
 
 impl Cluster {
-    /// Made by release 0.1.0; its one broker is upgraded.
+    /// Made by the previous release; its one broker is upgraded.
     fn upgraded() -> Self {
         let mut cluster = Self::of_brokers(1);
-        let off = |name: &str| Record::FeatureSet { name: name.to_owned(), level: 0 };
-        cluster.commit(
-            &[
-                crate::ARCHIVE_VERSION,
-                crate::MIRROR_VERSION,
-                crate::REGISTRY_VERSION,
-                SECURITY_VERSION,
-                SHARE_VERSION,
-                crate::STREAMS_VERSION,
-                THALWEG_VERSION,
-                TRANSACTION_VERSION,
-            ]
-            .map(off),
-        );
+        cluster.commit(&[Record::FeatureSet { name: THALWEG_VERSION.to_owned(), level: 5 }]);
         cluster
     }
 
-    /// Raises `thalweg.version` to 1, or returns the nodes that prevent it.
+    /// Raises `thalweg.version` to 6, or returns the nodes that prevent it.
     fn raise(&mut self, quorum: &QuorumSupport) -> Vec<Holdout> {
-        match self.image.decide_update_features(&[to(THALWEG_VERSION, 1, false)], false, quorum) {
+        match self.image.decide_update_features(&[to(THALWEG_VERSION, 6, false)], false, quorum) {
             Ok(decision) => self.commit(&decision.records),
             Err(Error::InvalidFeature {
                 reason: FeatureRefusal::NotSupportedByAll { holdouts, .. },
@@ -53,7 +44,7 @@ impl Cluster {
             }) => return holdouts,
             Err(other) => panic!("{other}"),
         }
-        assert_eq!(self.image.feature_level(THALWEG_VERSION), 1);
+        assert_eq!(self.image.feature_level(THALWEG_VERSION), 6);
         Vec::new()
     }
 }
@@ -62,10 +53,7 @@ impl Cluster {
 fn the_meaning_of_acks_one_can_be_chosen_once_every_node_knows_it() {
     let (name, value) = ("thalweg.acks.one".to_owned(), "leader".to_owned());
     let fact = Record::ConfigSet { resource: crate::ConfigResource::Cluster, name, value };
-    assert_eq!(
-        fact.required_level().map(|it| (it.feature, it.level)),
-        Some(("thalweg.version", 6))
-    );
+    assert_eq!(fact.required_level().map(|it| it.level), Some(6));
 }
 
 #[test]
@@ -75,8 +63,7 @@ fn a_level_rises_only_when_every_node_and_voter_supports_it() {
     let gateway = RegisterNode { role: NodeRole::Gateway, ..broker(3) };
     let gateway_id = cluster.register(&old(gateway.clone())).unwrap().node_id;
     cluster.image = Image::restore(cluster.image.position(), &cluster.image.to_records());
-    let mixed =
-        quorum(&[Some(SupportedFeatures::default()), None, Some(SupportedFeatures::known())]);
+    let mixed = quorum(&[Some(previous()), None, Some(SupportedFeatures::known())]);
 
     let expected = [
         Holdout::Controller(2),
@@ -113,7 +100,7 @@ fn a_build_that_is_too_old_or_too_new_cannot_register() {
 #[test]
 fn a_level_that_stored_data_depends_on_is_never_lowered() {
     let lowered = Cluster::new().image.decide_update_features(
-        &[to(THALWEG_VERSION, 0, true)],
+        &[to(THALWEG_VERSION, 5, true)],
         false,
         &quorum(&[]),
     );
@@ -121,45 +108,6 @@ fn a_level_that_stored_data_depends_on_is_never_lowered() {
         lowered,
         Err(Error::InvalidFeature { reason: FeatureRefusal::Irreversible, .. })
     ));
-}
-
-#[test]
-fn an_empty_cleanup_policy_waits_for_its_level_however_it_is_set() {
-    let mut cluster = Cluster::upgraded();
-    let orders = cluster.topic("orders");
-    cluster.create_one(orders).unwrap();
-    let configs = vec![("cleanup.policy".to_owned(), Some(" ".to_owned()))];
-    let topic = CreateTopic { configs, ..cluster.topic("kept") };
-    let changes = [
-        (
-            ConfigTarget::Topic("orders".into()),
-            ConfigChange::Subtract { name: "cleanup.policy".into(), items: "delete".into() },
-        ),
-        (
-            ConfigTarget::Cluster,
-            ConfigChange::Set { name: "log.cleanup.policy".into(), value: String::new() },
-        ),
-    ];
-    let resources = changes.map(|(target, change)| ConfigAlteration {
-        target,
-        changes: vec![change],
-        replace: false,
-    });
-    let alter = AlterConfigs { resources: resources.to_vec(), validate_only: false };
-    let errors = |cluster: &mut Cluster| {
-        let altered = cluster.image.decide_alter_configs(&alter, &cluster.policy).response;
-        let created = cluster.create_one(topic.clone());
-        altered
-            .into_iter()
-            .filter_map(Result::err)
-            .chain(created.err())
-            .map(|error| error.code())
-            .collect::<Vec<_>>()
-    };
-
-    assert_eq!(errors(&mut cluster), [ErrorCode::UnsupportedVersion; 3]);
-    assert_eq!(cluster.raise(&quorum(&[])), []);
-    assert_eq!(errors(&mut cluster), []);
 }
 
 #[test]
@@ -191,26 +139,41 @@ fn a_new_cluster_has_the_default_levels_and_only_what_is_asked_for_moves_them() 
 }
 
 #[test]
-fn an_old_topic_with_the_name_of_the_audit_log_stays_its_owners() {
+fn a_cluster_below_the_floor_is_raised_and_its_users_topics_give_up_the_reserved_names() {
     let mut cluster = Cluster::upgraded();
-    cluster.commit(&[Record::FeatureSet { name: crate::SECURITY_VERSION.to_owned(), level: 0 }]);
-    let topic_id = cluster.create_on("__audit", &[1], &[]);
-    assert!(!cluster.image.is_audit_topic("__audit"));
-    let raise = [to(crate::SECURITY_VERSION, 1, false)];
-    let refused = cluster.image.decide_update_features(&raise, false, &quorum(&[])).unwrap_err();
-    assert!(refused.to_string().contains("delete that topic first"), "{refused}");
-
-    cluster.commit(&[Record::TopicDeleted { topic_id }]);
-    assert!(cluster.image.decide_update_features(&raise, false, &quorum(&[])).is_ok());
-}
-
-#[test]
-fn reading_added_partitions_waits_for_its_level() {
-    let fact = Record::ConfigSet {
-        resource: crate::ConfigResource::Group("billing".into()),
-        name: crate::config::READ_ADDED_CONFIG.to_owned(),
-        value: "true".to_owned(),
+    let fenced = cluster.register(&old(broker(2))).unwrap().node_id;
+    assert!(!cluster.image.is_below_floor() && previous().is_older() && previous().reaches_floor());
+    let topic_id = cluster.create_on("taken", &[1], &[]);
+    cluster.create_on("__schemas-renamed-1", &[1], &[]);
+    let name = |text| TopicName::new(text).unwrap();
+    let denial = crate::access::Rule {
+        resource: thalweg_types::access::ResourceType::Topic,
+        pattern: crate::access::Pattern::Literal,
+        name: "__schemas".into(),
+        principal: "User:eve".into(),
+        host: crate::access::Host::any(),
+        operation: thalweg_types::access::Operation::Read,
+        permission: crate::access::Permission::Deny,
     };
-    let required = fact.required_level().map(|it| (it.feature, it.level));
-    assert_eq!(required, Some((THALWEG_VERSION, crate::ADDED_PARTITIONS_LEVEL)));
+    cluster.commit(&[
+        Record::FeatureSet { name: "registry.version".into(), level: 0 },
+        Record::TopicTrashed { topic_id, name: name("taken"), at: thalweg_types::Timestamp(0) },
+        Record::TopicRestored { topic_id, name: name("__schemas"), epochs: Vec::new() },
+        Record::Security(SecurityFact::RuleAdded(denial.clone())),
+    ]);
+    let known = SupportedFeatures::known();
+    assert!(cluster.image.is_below_floor() && cluster.image.check_readable(&known).is_ok());
+    assert!(cluster.image.check_build(&known).is_err());
+
+    let raise = cluster.image.decide_raise_from_below_floor(&cluster.policy);
+    cluster.image.check_levels(&raise.records).unwrap();
+    cluster.commit(&raise.records);
+
+    let (image, renamed) = (&cluster.image, "__schemas-renamed-2");
+    assert_eq!(raise.response, [(name("__schemas"), name(renamed))]);
+    assert!(FEATURES.iter().all(|it| image.feature_level(it.name) == it.level_max));
+    assert_eq!((image.topic(renamed).unwrap().id, image.topic("__schemas")), (topic_id, None));
+    assert!(image.access().has_rule(&crate::access::Rule { name: renamed.into(), ..denial }));
+    assert!(image.node(fenced).is_some(), "a stopped node of the old release holds nothing up");
+    assert!(matches!(cluster.register(&old(broker(2))), Err(Error::IncompatibleBuild { .. })));
 }

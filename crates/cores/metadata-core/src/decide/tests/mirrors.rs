@@ -4,8 +4,8 @@ use thalweg_types::{ControllerEpoch, Moment, Timestamp};
 
 use super::*;
 use crate::{
-    HaltCause, MIRROR_VERSION, Mirror, MirrorRefusal, MirrorSource, MirrorState, Owned, Owner,
-    Ownership, WAY_BACK_LEASE_MS, WayBackLeases,
+    HaltCause, Mirror, MirrorRefusal, MirrorSource, MirrorState, Owned, Owner, Ownership,
+    WAY_BACK_LEASE_MS, WayBackLeases,
 };
 
 const NOW: Timestamp = Timestamp(1_000_000);
@@ -137,9 +137,6 @@ fn a_mirror_needs_its_level_another_cluster_and_an_ordinary_name() {
     );
     let internal = cluster.topic("__consumer_offsets");
     assert!(matches!(cluster.create_mirror(internal, None), Err(Error::Mirror { .. })));
-    cluster.commit(&[Record::FeatureSet { name: MIRROR_VERSION.to_owned(), level: 0 }]);
-    let topic = cluster.topic("late");
-    assert!(matches!(cluster.create_mirror(topic, None), Err(Error::LevelTooLow(_))));
 }
 
 #[test]
@@ -203,22 +200,6 @@ fn a_promoted_name_belongs_here_beyond_its_deletion_until_it_is_copied_again() {
     assert_eq!(owner(&cluster), Some(Owner::Here));
     cluster.mirrored("orders");
     assert_eq!(owner(&cluster), None);
-}
-
-#[test]
-fn at_the_level_of_the_last_release_topics_move_but_nothing_new_is_stored() {
-    let mut cluster = Cluster::of_brokers(1);
-    cluster.commit_and_store(&[Record::FeatureSet { name: MIRROR_VERSION.into(), level: 1 }]);
-    let topic_id = cluster.written_back("orders");
-    assert_eq!(cluster.image.owners().len(), 0);
-    let rights =
-        Ownership { source: "kafka".into(), owned: Owned::Rights, owner: Some(Owner::Here) };
-    let configs =
-        AlterMirror { topic_id, epoch: 2, change: MirrorChange::FollowedConfigs([].into()) };
-    for (changes, owners) in [(vec![], vec![rights]), (vec![configs], vec![])] {
-        let refused = cluster.image.decide_alter_mirrors(&changes, &owners, NOW);
-        assert!(matches!(refused, Err(Error::LevelTooLow(_))));
-    }
 }
 
 #[test]

@@ -84,8 +84,9 @@ fn a_disk_that_missed_a_session_is_eligible_nowhere() {
 
 #[test]
 fn a_session_of_an_earlier_release_is_judged_by_its_marker() {
+    let at_level = |level| [Record::FeatureSet { name: crate::THALWEG_VERSION.into(), level }];
     let mut cluster = Cluster::new();
-    cluster.commit(&[Record::FeatureSet { name: crate::THALWEG_VERSION.into(), level: 0 }]);
+    cluster.commit(&at_level(0));
     let known = SupportedFeatures::known();
     let earlier = known.iter().filter(|(name, _)| *name != crate::THALWEG_VERSION);
     let features = earlier.map(|(name, levels)| (name.to_owned(), levels.clone())).collect();
@@ -94,6 +95,7 @@ fn a_session_of_an_earlier_release_is_judged_by_its_marker() {
     let first = cluster.epoch(id);
     cluster.register(&old).unwrap();
     let last = cluster.epoch(id);
+    cluster.commit(&at_level(6));
     for (marker, has_gone_back) in [(None, false), (Some(last), false), (Some(first), true)] {
         let follows = cluster.image.last_incarnation(old.dir_id);
         let past = Some(DiskPast { follows, ..DiskPast::default() });

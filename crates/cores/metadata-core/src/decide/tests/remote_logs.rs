@@ -7,7 +7,7 @@ use thalweg_types::{
 
 use super::configs::alter;
 use super::*;
-use crate::{ARCHIVE_VERSION, HAS_BUCKET};
+use crate::HAS_BUCKET;
 
 const ON: (&str, &str) = ("remote.storage.enable", "true");
 
@@ -87,9 +87,6 @@ fn only_the_leader_commits_the_next_revision_and_nothing_moves_back() {
 fn the_configs_of_a_remote_log_are_checked_as_in_kafka() {
     let mut plain = Cluster::of_brokers(1);
     plain.create_on("t", &[1], &[]);
-    plain.commit(&[Record::FeatureSet { name: ARCHIVE_VERSION.to_owned(), level: 0 }]);
-    assert!(plain.set(&[ON]).ends_with("until you run `thalweg cluster features --latest`"));
-    plain.commit(&[Record::FeatureSet { name: ARCHIVE_VERSION.to_owned(), level: 1 }]);
     assert!(plain.set(&[ON]).ends_with("broker 1 has no bucket: set its bucket.url"));
 
     let mut cluster = Cluster::with_buckets(1);

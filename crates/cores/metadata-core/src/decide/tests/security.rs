@@ -11,7 +11,6 @@ use thalweg_types::access::{Operation, ResourceType};
 use thalweg_types::{Identity, ScramCredential, ScramMechanism};
 
 use super::*;
-use crate::SECURITY_VERSION;
 use crate::access::SecurityChange::{
     AddMember, AddRule, AlterQuotas, DeleteCredential, DeleteUser, RemoveMember, RemoveRules,
     SetCredentials, SetMode, SetUnnamedOpen, VoidPass,
@@ -94,7 +93,7 @@ fn a_cluster_without_passwords_has_its_secret_from_the_first_start() {
     let mut cluster = Cluster { policy: protected(None), ..Cluster::new() };
     cluster.activate();
     assert_eq!(cluster.image.salt_secret(), Some(&[251; 32][..]));
-    assert_eq!(cluster.image.security_after(&[], &cluster.policy), []);
+    assert_eq!(cluster.image.first_security(&cluster.policy), []);
 }
 
 #[test]
@@ -137,33 +136,16 @@ fn a_first_user_is_added_later_without_changing_the_mode_or_an_existing_user() {
 }
 
 #[test]
-fn an_upgraded_cluster_stores_nothing_of_security_until_the_level_is_raised() {
-    let level = |level| [Record::FeatureSet { name: SECURITY_VERSION.to_owned(), level }];
+fn a_cluster_that_exists_gets_its_first_user_but_keeps_its_mode() {
     let mut cluster = Cluster { policy: protected(Some("root")), ..Cluster::new() };
-    cluster.commit(&level(0));
     cluster.activate();
-    for change in [password("a", 1), AddRule(may_read("User:a", "t")), SetMode(Mode::Rehearse)] {
-        assert_eq!(cluster.change(&user("a"), change), Err(UnsupportedVersion));
-    }
-    cluster.image.check_levels(&cluster.image.to_records()).unwrap();
-
-    let first_user = cluster.image.security_after(&level(1), &cluster.policy);
-    assert!(cluster.image.check_levels(&first_user).is_err());
-    let records = [&level(1)[..], &first_user].concat();
-    cluster.image.check_levels(&records).unwrap();
-    cluster.commit(&records);
     assert!(cluster.has_admin("root"));
     assert_eq!(cluster.image.access().mode(), Mode::Off);
 }
 
 #[test]
-fn resources_without_a_rule_open_only_at_level_2_and_leave_no_fact_once_closed() {
-    let level = |level| [Record::FeatureSet { name: SECURITY_VERSION.to_owned(), level }];
+fn resources_without_a_rule_leave_no_fact_once_closed() {
     let (mut cluster, root) = (Cluster::secured(), user("root"));
-    cluster.commit(&level(1));
-    assert_eq!(cluster.change(&root, SetUnnamedOpen(true)), Err(UnsupportedVersion));
-
-    cluster.commit(&level(2));
     let closed = cluster.image.to_records();
     assert_eq!(cluster.change(&root, SetUnnamedOpen(true)), Ok(true));
     assert_eq!(cluster.change(&root, SetUnnamedOpen(true)), Ok(false));

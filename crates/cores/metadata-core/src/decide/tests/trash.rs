@@ -3,7 +3,7 @@
 use thalweg_types::{AgreedTime, BackupName, FutureTimes, LeaderEpoch, Timestamp};
 
 use super::*;
-use crate::{ARCHIVE_VERSION, TopicConfig};
+use crate::TopicConfig;
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -50,13 +50,10 @@ impl Cluster {
 }
 
 #[test]
-fn without_the_feature_or_a_grace_and_for_internal_topics_a_deletion_is_final() {
+fn without_a_grace_and_for_internal_topics_a_deletion_is_final() {
     let is_final = |cluster: &Cluster, name| {
         cluster.deletion(name, 0) == [Record::TopicDeleted { topic_id: cluster.id(name).topic_id }]
     };
-    let mut upgraded = Cluster::serving();
-    upgraded.commit(&[Record::FeatureSet { name: ARCHIVE_VERSION.into(), level: 0 }]);
-    assert!(is_final(&upgraded, "t"));
     let mut cluster = Cluster::serving();
     assert!(!is_final(&cluster, "t"));
     let (topic_id, name) = (TopicId(uuid(7)), "__consumer_offsets".parse().unwrap());

@@ -43,7 +43,7 @@ impl<'a> Creation<'a> {
     pub(super) fn decide(&mut self, request: &CreateTopic) -> ItemResult<CreatedTopic> {
         let name = self.check_name(&request.name)?;
         self.check_id(request)?;
-        let request = &*internal::completed(&self.image, request, self.policy);
+        let request = &*internal::completed(request, self.policy);
         let mut records =
             vec![Record::TopicCreated { topic_id: request.new_topic_id, name: name.clone() }];
         records.extend(config_records(&self.image, request, self.policy)?);
@@ -68,7 +68,7 @@ impl<'a> Creation<'a> {
         };
         let full_factor = self.full_factor(request).map_or(0, |it| it.unsigned_abs().into());
         // Nobody has asked for the audit log, so it must not keep a cluster from shrinking.
-        let least_factor = self.image.is_audit_topic(&request.name).then_some(1);
+        let least_factor = (request.name == crate::access::AUDIT_TOPIC).then_some(1);
         for (partition, replicas) in (0..).map(PartitionIndex).zip(assigned) {
             let is_live = |id| self.image.is_live(id);
             let minimum = config.min_in_sync_replicas;
@@ -99,7 +99,7 @@ impl<'a> Creation<'a> {
     }
 
     fn check_name(&self, given: &str) -> ItemResult<TopicName> {
-        let name = super::valid_name(&self.image, given)?;
+        let name = super::valid_name(given)?;
         if self.image.topic(given).is_some() {
             return Err(Error::TopicExists(name));
         }
@@ -186,7 +186,7 @@ impl<'a> Creation<'a> {
             return None;
         }
         let is_set = self.policy.settings.get(FACTOR_SETTING).is_some();
-        internal::replication_factor(&self.image, &request.name, self.policy)
+        internal::replication_factor(&request.name, self.policy)
             .or_else(|| (!is_set).then(|| self.image.full_replication_factor()))
     }
 

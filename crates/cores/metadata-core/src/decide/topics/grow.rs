@@ -6,8 +6,8 @@ use super::{GrowTopic, PARTITIONS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX, ass
 use crate::config::TopicConfig;
 use crate::decide::{ItemResult, Policy};
 use crate::error::Error;
-use crate::features::{REQUEST_ID_LEVEL, THALWEG_VERSION};
 use crate::image::{Image, Partition, Topic};
+use crate::is_reserved_topic;
 use crate::placement::Placement;
 use crate::record::Record;
 
@@ -37,7 +37,7 @@ impl<'a> Growth<'a> {
         if topic.name.is_internal() {
             return Err(Error::FixedPartitionCount(topic.name.clone()));
         }
-        if self.image.is_reserved_topic(&request.name) {
+        if is_reserved_topic(&request.name) {
             return Err(Error::ReservedTopic(topic.name.clone()));
         }
         let added = added_count(topic, request.partition_count)?;
@@ -49,8 +49,7 @@ impl<'a> Growth<'a> {
         let assigned = self.replicas(topic, added, request, config.min_in_sync_replicas)?;
         // Each step of growth has a time of its own, by which the topic's former sizes are told apart.
         let last = topic.partitions.values().next_back().and_then(|it| it.added_at);
-        let added_at = (self.image.feature_level(THALWEG_VERSION) >= REQUEST_ID_LEVEL)
-            .then(|| last.map_or(now, |last| now.max(last.saturating_add_ms(1))));
+        let added_at = Some(last.map_or(now, |last| now.max(last.saturating_add_ms(1))));
         let factor_range = topic.factor_range().filter(|_| request.assignments.is_empty());
         for (partition, replicas) in (topic.partition_count()..).map(PartitionIndex).zip(assigned) {
             let is_live = |id| self.image.is_live(id);

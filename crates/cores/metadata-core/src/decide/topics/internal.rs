@@ -12,6 +12,7 @@ use super::{CreateTopic, static_value};
 use crate::decide::{Policy, reserved};
 use crate::features::{FACTOR_RANGE_LEVEL, THALWEG_VERSION};
 use crate::image::{Image, Partition, REPLICATION_FACTOR, Topic};
+use crate::is_reserved_topic;
 use crate::record::Record;
 
 /// As Kafka's, for topics that have no setting of their own.
@@ -27,12 +28,8 @@ const CONFIGS: [(&str, &str); 4] = [
 ];
 
 /// The request, with what it leaves open filled in if its topic is an internal one. That leaves out [`replication_factor`].
-pub(super) fn completed<'a>(
-    image: &Image,
-    request: &'a CreateTopic,
-    policy: &Policy,
-) -> Cow<'a, CreateTopic> {
-    if image.is_reserved_topic(&request.name) {
+pub(super) fn completed<'a>(request: &'a CreateTopic, policy: &Policy) -> Cow<'a, CreateTopic> {
+    if is_reserved_topic(&request.name) {
         return Cow::Owned(reserved_topic(request));
     }
     let Some((partition_count, _)) = dimensions(&request.name, policy) else {
@@ -54,8 +51,8 @@ pub(super) fn completed<'a>(
 }
 
 /// The replication factor that an internal topic is meant to have. `None` for any other topic.
-pub(super) fn replication_factor(image: &Image, name: &str, policy: &Policy) -> Option<i16> {
-    let reserved = image.is_reserved_topic(name).then_some(REPLICATION_FACTOR);
+pub(super) fn replication_factor(name: &str, policy: &Policy) -> Option<i16> {
+    let reserved = is_reserved_topic(name).then_some(REPLICATION_FACTOR);
     reserved.or_else(|| Some(dimensions(name, policy)?.1))
 }
 
@@ -68,14 +65,13 @@ impl Image {
         }
         let raised = self.with(records);
         let of_topic = |topic: &Arc<Topic>| {
-            let max =
-                usize::try_from(replication_factor(self, topic.name.as_str(), policy)?).ok()?;
+            let max = usize::try_from(replication_factor(topic.name.as_str(), policy)?).ok()?;
             Some(topic.changes(|_, old| {
                 let factor_range = raised.factor_range(old.replication_factor(), max);
                 Some(Partition { factor_range, ..old.clone() })
             }))
         };
-        self.topics().filter_map(of_topic).flatten().collect()
+        raised.topics().filter_map(of_topic).flatten().collect()
     }
 }
 

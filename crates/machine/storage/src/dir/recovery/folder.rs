@@ -106,7 +106,7 @@ pub(super) fn open(
     } else {
         None
     };
-    let place = cut::Place { fs: &shared.fs, open_files: &shared.open_files, folder: path };
+    let place = cut::CutSite { fs: &shared.fs, open_files: &shared.open_files, folder: path };
     let mut compaction = compaction::State::default();
     if names.iter().any(|name| swap::owns(name)) {
         let recovered = swap::recover(place, &names)?;

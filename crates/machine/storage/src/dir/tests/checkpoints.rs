@@ -13,8 +13,8 @@ fn file(bench: &Bench) -> Vec<u8> {
 }
 
 /// Each log has 30 producers in the checkpoint.
-fn crowded(checkpoint_grows: bool) -> (Bench, LogDir, Vec<Arc<Log>>) {
-    let mut bench = Bench { checkpoint_grows, ..Bench::new(1) };
+fn crowded() -> (Bench, LogDir, Vec<Arc<Log>>) {
+    let mut bench = Bench::new(1);
     (bench.options.journal_file_bytes, bench.options.journal_bytes_max) = (1 << 20, 4 << 20);
     bench.options.tail_bytes_max = 16 << 20;
     let dir = bench.open();
@@ -31,7 +31,7 @@ fn crowded(checkpoint_grows: bool) -> (Bench, LogDir, Vec<Arc<Log>>) {
 
 #[test]
 fn a_change_costs_its_own_bytes_until_changes_have_doubled_the_file() {
-    let (bench, dir, logs) = crowded(true);
+    let (bench, dir, logs) = crowded();
     let whole = file(&bench);
     commit_one(&dir, &logs[0]);
     bench.idle(&dir, 1);
@@ -54,32 +54,29 @@ fn a_change_costs_its_own_bytes_until_changes_have_doubled_the_file() {
 }
 
 #[test]
-fn both_forms_say_the_same_and_only_the_plain_one_is_written_unasked() {
-    let [plain, growing] = [false, true].map(|grows| {
-        let (bench, dir, logs) = crowded(grows);
-        let steps: [&dyn Fn(); 4] = [
-            &|| logs[..3].iter().for_each(|log| commit_one(&dir, log)),
-            &|| dir.write_all_behind().unwrap(),
-            &|| dir.delete(&id(1)).unwrap(),
-            &|| _ = new_log(&dir, LOG_COUNT),
-        ];
-        steps.map(|step| {
-            step();
-            commit_one(&dir, &logs[9]);
-            bench.idle(&dir, 1);
-            file(&bench)
-        })
-    });
-    for (plain, growing) in plain.iter().zip(&growing) {
-        let logs = checkpoint::decode(plain).unwrap();
-        assert!(checkpoint::encode(&logs) == plain[..] && plain != growing);
-        assert_eq!(checkpoint::decode(growing), Some(logs));
+fn a_grown_checkpoint_says_the_same_as_one_that_is_written_whole() {
+    let steps: [fn(&LogDir, &[Arc<Log>]); 4] = [
+        |dir, logs| logs[..3].iter().for_each(|log| commit_one(dir, log)),
+        |dir, _| dir.write_all_behind().unwrap(),
+        |dir, _| dir.delete(&id(1)).unwrap(),
+        |dir, _| _ = new_log(dir, LOG_COUNT),
+    ];
+    let (bench, dir, logs) = crowded();
+    for step in steps {
+        step(&dir, &logs);
+        commit_one(&dir, &logs[9]);
+        bench.idle(&dir, 1);
+        let mut whole = checkpoint::Change::default();
+        dir.logs().iter().for_each(|log| log.add_checkpoint(&mut whole, true));
+        // Releases up to 0.4.0 stored only this form.
+        let plain = checkpoint::decode(&checkpoint::encode(&whole.logs)).unwrap();
+        assert_eq!(checkpoint::decode(&file(&bench)), Some(plain));
     }
 }
 
 #[test]
 fn a_torn_change_is_left_out_and_a_synced_one_is_never_missed() {
-    let (bench, dir, logs) = crowded(true);
+    let (bench, dir, logs) = crowded();
     let before = file(&bench);
     commit_one(&dir, &logs[0]);
     bench.idle(&dir, 1);

@@ -11,7 +11,7 @@ use thalweg_types::AgreedTime;
 use super::keyed::{DELETE_RETENTION_MS, Keyed};
 use super::*;
 use crate::log::{Claim, Rewrite};
-use crate::{Activity, CleanerScope, ReadError, RewriteError};
+use crate::{Activity, ReadError, RewriteError};
 
 /// Any mix of appends, rounds, truncations, deletions, crashes and time. Returns the final `erased_to`.
 fn live(seed: u64) -> Offset {
@@ -162,25 +162,6 @@ fn a_tombstone_stays_for_the_retention_after_its_first_round_and_while_it_is_the
     keyed.write("d=1");
     keyed.dir.step_clean();
     assert_eq!(keyed.offsets(), [2, 5]);
-}
-
-#[test]
-fn before_the_feature_level_only_internal_topics_are_cleaned_and_tombstones_stay() {
-    let mut keyed = Keyed::new(1);
-    keyed.cleaner.scope = CleanerScope::InternalTopics;
-    keyed.configure();
-    assert!(matches!(keyed.activity(), Activity::AwaitsUpgrade));
-    let name = TopicPartition { topic: TopicName::new("__consumer_offsets").unwrap(), ..name(1) };
-    keyed.config.compaction.delete_retention_ms = 0;
-    keyed.log = keyed.dir.create(name, topic_id(), keyed.config.clone()).unwrap();
-    keyed.log.begin_leader_epoch(LeaderEpoch(0)).unwrap();
-    keyed.write("a=1|a|b=1");
-    keyed.compact();
-    assert_eq!(keyed.offsets(), [1, 2]);
-    keyed.cleaner.scope = CleanerScope::Everything;
-    keyed.configure();
-    while keyed.dir.step_clean() {}
-    assert_eq!(keyed.offsets(), [2]);
 }
 
 fn with_large_batches() -> Keyed {

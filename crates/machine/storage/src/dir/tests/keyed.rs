@@ -8,7 +8,7 @@ use thalweg_record::{BatchHeader, DecompressLimits, records};
 
 use super::*;
 use crate::inspect::{DurableMarks, Severity, verify_folder};
-use crate::{Activity, CleanerConfig, CleanerScope};
+use crate::{Activity, CleanerConfig};
 
 pub(super) const DELETE_RETENTION_MS: i64 = 1_000;
 
@@ -51,11 +51,7 @@ impl Keyed {
             },
             ..LogConfig::default()
         };
-        let cleaner = CleanerConfig {
-            scope: CleanerScope::Everything,
-            piece_bytes: 0,
-            ..CleanerConfig::default()
-        };
+        let cleaner = CleanerConfig { threads: 1, piece_bytes: 0, ..CleanerConfig::default() };
         let (codec, history) = (CompressionType::None, BTreeMap::new());
         let keyed = Self {
             bench,

@@ -17,8 +17,8 @@ fn request(topics: &[(&str, &[i32])]) -> FetchRequest {
     FetchRequest { topics: topics.iter().map(topic).collect(), ..Default::default() }
 }
 
-fn session(topics: &[(&str, &[i32])]) -> Session<Sample> {
-    let mut session = Session::default();
+fn session(topics: &[(&str, &[i32])]) -> FetchSession<Sample> {
+    let mut session = FetchSession::default();
     session.update(&request(topics), false, IsolationLevel::ReadUncommitted, 1 << 20);
     session
 }

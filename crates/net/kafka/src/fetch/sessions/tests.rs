@@ -30,13 +30,13 @@ fn request(wanted: impl IntoIterator<Item = (i32, i64)>) -> FetchRequest {
     FetchRequest { topics, ..Default::default() }
 }
 
-fn session_of(partitions: i32) -> Session<Sample> {
-    let mut session = Session::default();
+fn session_of(partitions: i32) -> FetchSession<Sample> {
+    let mut session = FetchSession::default();
     update(&mut session, &request((0..partitions).map(|partition| (partition, 0))));
     session
 }
 
-fn update(session: &mut Session<Sample>, request: &FetchRequest) {
+fn update(session: &mut FetchSession<Sample>, request: &FetchRequest) {
     session.update(request, false, IsolationLevel::ReadUncommitted, 1 << 20);
 }
 
@@ -277,7 +277,7 @@ fn make_room(models: &mut Vec<Model>, slots: usize, size: usize, now: u64) -> bo
 }
 
 /// What the server does between a request and its answer.
-fn serve(session: &mut Session<Sample>, logs: &[Log], all: bool) -> BTreeMap<i32, Said> {
+fn serve(session: &mut FetchSession<Sample>, logs: &[Log], all: bool) -> BTreeMap<i32, Said> {
     let mut fetched = Vec::new();
     session.resolve(|_, partition, asked| {
         let log = logs[usize::try_from(partition.0).unwrap()];
@@ -325,7 +325,7 @@ fn converse(slots: usize, steps: Vec<Step>) {
                 let partitions = wanted.iter().map(|(p, offset)| (*p, (*offset, None))).collect();
                 let mut model =
                     Model { id: 0, epoch: 1, created: seconds, used: seconds, partitions };
-                let mut session = Session::default();
+                let mut session = FetchSession::default();
                 update(&mut session, &request(wanted));
                 assert_eq!(serve(&mut session, &logs, true), model.answer(&logs, true));
                 if keeps {

@@ -1,4 +1,4 @@
-//! A connection's part in SASL: it passes frames to its [`Session`], and sends what that answers.
+//! A connection's part in SASL: it passes frames to its [`SaslSession`], and sends what that answers.
 
 use std::task::{Context, Poll};
 
@@ -13,13 +13,13 @@ use crate::codec::Writer;
 use crate::listener::frames::FRAME_BYTES_MIN;
 use crate::listener::memory::Share;
 use crate::listener::requests::Question;
-use crate::listener::session::{Checked, Session, illegal};
+use crate::listener::session::{Checked, SaslSession, illegal};
 use crate::messages::{ApiKey, Request, Response};
 
 impl Connection {
     /// When the connection is closed unless the client has authenticated.
     pub(super) fn login_deadline(&self) -> Option<Instant> {
-        self.session.as_deref().and_then(Session::deadline)
+        self.session.as_deref().and_then(SaslSession::deadline)
     }
 
     /// Returns the frame if it is a request that may be decoded.

@@ -165,13 +165,13 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Line {
+    struct PermissionRow {
         #[command(flatten)]
         rights: Rights,
     }
 
     fn rights(line: &str) -> Result<String, String> {
-        let line = Line::try_parse_from(format!("acl alice {line}").split(' '));
+        let line = PermissionRow::try_parse_from(format!("acl alice {line}").split(' '));
         let line = line.map_err(|error| error.to_string())?;
         let rights: Vec<_> = line.rights.checked()?.iter().map(ToString::to_string).collect();
         Ok(rights.join(", ").replace('"', ""))

@@ -2,10 +2,7 @@
 //!
 //! The cluster validates a call against its present state. This module accounts for the changes that earlier steps will have made.
 
-use std::collections::BTreeMap;
-
-use thalweg_metadata_core::ARCHIVE_VERSION;
-use thalweg_proto::admin::v1::{DataLoss, DescribeFeaturesRequest};
+use thalweg_proto::admin::v1::DataLoss;
 use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation::{Describe, DescribeConfigs};
 use thalweg_types::access::Right;
@@ -39,9 +36,6 @@ pub(super) async fn plan(
     if plan.is_empty() {
         return Ok(verdict);
     }
-    let features = server.admin().describe_features(DescribeFeaturesRequest {}).await;
-    let features = server.answer(features)?.features.into_iter();
-    let levels: BTreeMap<_, _> = features.map(|it| (it.name, it.level)).collect();
     let mut inherited = Configs::new();
     for (at, step) in plan.iter().enumerate() {
         let in_effect = inheriting(step, present, &inherited);
@@ -63,13 +57,10 @@ pub(super) async fn plan(
         }
         if let Step::AlterConfigs(Resource::AllBrokers, changes) = step {
             inherited = defaults::inherited(changes);
-            if levels.get(ARCHIVE_VERSION).is_none_or(|level| *level == 0) {
-                inherited.remove(TIERING);
-            }
         }
     }
     if verdict.forbidden.is_empty() && plan.iter().any(Step::changes_rights) {
-        verdict.refused = Rehearsal::of(server, &levels).await?.run(plan).err().map(|it| *it);
+        verdict.refused = Rehearsal::of(server).await?.run(plan).err().map(|it| *it);
     }
     Ok(verdict)
 }

@@ -6,7 +6,7 @@ use thalweg_metadata_feed::rights;
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::registry::v1::DescribeSettingsRequest;
 use thalweg_proto::security::v1 as security;
-use thalweg_types::{ErrorCode, TopicName};
+use thalweg_types::TopicName;
 
 use super::arguments::Section;
 use super::{Configs, Manifest, Topic, entity_of};
@@ -37,11 +37,11 @@ pub(in crate::commands) async fn manifest_with_gaps(
                     own_configs(server, &[Resource::AllBrokers]).await?.pop().unwrap_or_default();
             }
             Section::Topics => {
-                gaps.extend(server.gap(topics(server, &mut manifest).await?, "topics").await);
+                gaps.extend(topics(server, &mut manifest).await?.gap("topics"));
             }
             Section::Groups => {
                 let view = groups(server, &mut manifest).await?;
-                gaps.extend(server.gap(view, "groups' configs").await);
+                gaps.extend(view.gap("groups' configs"));
             }
             Section::Roles => {
                 let listed = server.security().list_roles(security::ListRolesRequest {}).await;
@@ -59,7 +59,7 @@ pub(in crate::commands) async fn manifest_with_gaps(
             Section::Quotas => quotas(server, &mut manifest).await?,
             Section::Compatibility => {
                 let view = levels(server, &mut manifest).await?;
-                gaps.extend(server.gap(view, "subjects' settings").await);
+                gaps.extend(view.gap("subjects' settings"));
             }
         }
     }
@@ -132,11 +132,7 @@ async fn quotas(server: &Server, manifest: &mut Manifest) -> Result<(), Failure>
 
 async fn levels(server: &Server, manifest: &mut Manifest) -> Result<View, Failure> {
     let request = DescribeSettingsRequest { subject: String::new(), with_all: true };
-    let found = match server.answer(server.registry().describe_settings(request).await) {
-        // The cluster has no registry yet.
-        Err(failure) if failure.is(ErrorCode::UnsupportedVersion) => return Ok(View::Whole),
-        found => found?,
-    };
+    let found = server.answer(server.registry().describe_settings(request).await)?;
     let set = found.all.into_iter().filter(|it| !it.level.is_empty());
     manifest.levels.extend(set.map(|it| (it.subject, it.level)));
     Ok(View::of(found.filtered))

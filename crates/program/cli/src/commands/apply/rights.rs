@@ -3,12 +3,11 @@
 //! The cluster has no call that only validates an ACL or a role member. So the controller's own
 //! decisions run here, on a copy of its security metadata.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use thalweg_metadata_core::access::{Mode, Requester, SecurityChange, SecurityFact};
-use thalweg_metadata_core::{Image, Policy, Record, SCHEMAS_TOPIC, SECURITY_VERSION};
+use thalweg_metadata_core::{Image, Policy, Record, SCHEMAS_TOPIC};
 use thalweg_proto::security::v1 as security;
 use thalweg_types::access::Operation::{Alter, AlterConfigs, Create, Delete};
 use thalweg_types::access::Right;
@@ -56,10 +55,7 @@ impl Step {
 
 impl Rehearsal {
     /// This needs Describe on the cluster, which the caller already needed to read ACLs or roles.
-    pub(super) async fn of(
-        server: &Server,
-        levels: &BTreeMap<String, i32>,
-    ) -> Result<Self, Failure> {
+    pub(super) async fn of(server: &Server) -> Result<Self, Failure> {
         let mut client = server.security();
         let me = server.answer(client.who_am_i(security::WhoAmIRequest {}).await)?;
         let users = server.answer(client.list_users(security::ListUsersRequest {}).await)?.users;
@@ -83,10 +79,7 @@ impl Rehearsal {
             mechanism: ScramMechanism::Sha512,
             credential: Arc::clone(&credential),
         }));
-        let level =
-            levels.get(SECURITY_VERSION).and_then(|it| i16::try_from(*it).ok()).unwrap_or(0);
-        let mut records = vec![Record::FeatureSet { name: SECURITY_VERSION.to_owned(), level }];
-        records.extend(facts.into_iter().map(Record::Security));
+        let records = Vec::from_iter(facts.into_iter().map(Record::Security));
 
         let groups = me.groups.iter().map(|group| group.as_str().into()).collect();
         let caller = Requester {

@@ -43,7 +43,7 @@ pub(super) async fn describe(
     server.answer(server.admin().describe_balance(proto::DescribeBalanceRequest { advise }).await)
 }
 
-/// `None` without a quorum, without the permission, or in a cluster of an earlier release.
+/// `None` without a quorum, or without the permission.
 pub(super) async fn glance(server: &Server) -> Option<proto::DescribeBalanceResponse> {
     timeout(GLANCE_TIME_MAX, describe(server, false)).await.ok()?.ok()
 }

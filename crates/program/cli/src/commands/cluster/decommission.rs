@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::arguments::Decommission;
 use super::balance::{self, Look, Watch};
-use super::{brokers, ids, older, unknown_broker, warn_of_unregistered, write_results};
+use super::{brokers, ids, unknown_broker, warn_of_unregistered, write_results};
 use crate::arguments::OutputFormat;
 use crate::client::{Failure, Server};
 use crate::output;
@@ -46,25 +46,16 @@ pub(super) async fn run(server: &Server, arguments: Decommission) -> Result<(), 
         false => balance::plan(server, &known, 0).await?.reassignments,
     };
     let remove = wait && !keep_running;
-    let is_stored = request(server, &leaving, &unknown, remove).await?;
+    request(server, &leaving, &unknown, remove).await?;
     unknown.into_iter().for_each(warn_of_unregistered);
     if !wait {
         let moving = |it: proto::Reassignment| proto::PartitionResult {
             partition: it.partition,
             error: None,
         };
-        let results = match is_stored {
-            true => planned.into_iter().map(moving).collect(),
-            false => older::begin_decommission(server, &leaving).await?,
-        };
-        return write_results(output.format, "moving", results);
+        return write_results(output.format, "moving", planned.into_iter().map(moving).collect());
     }
-    if is_stored {
-        balance::within(timeout.0, &sequel(remove), watch(server, &leaving, remove)).await?;
-    } else {
-        let carried_out = older::decommission(server, &leaving, remove);
-        balance::within(timeout.0, older::SEQUEL, carried_out).await?;
-    }
+    balance::within(timeout.0, &sequel(remove), watch(server, &leaving, remove)).await?;
     report(output.format, &leaving, if remove { "gone" } else { "empty" })
 }
 
@@ -75,17 +66,15 @@ pub(super) fn report(format: OutputFormat, leaving: &[i32], result: &str) -> Res
     Ok(output::write(format, &facts, &["broker", "result"], rows.collect())?)
 }
 
-/// Returns false if the cluster lacks the call. Only the controller knows whether an `unknown` id is that of a broker that has gone.
+/// Only the controller knows whether an `unknown` id is that of a broker that has gone.
 async fn request(
     server: &Server,
     leaving: &[i32],
     unknown: &[i32],
     remove: bool,
-) -> Result<bool, Failure> {
+) -> Result<(), Failure> {
     let request = proto::DecommissionRequest { node_ids: leaving.to_vec(), remove };
-    match (older::if_supported(server.answer(server.admin().decommission(request).await)), unknown)
-    {
-        (Ok(None), [.., id]) => Err(unknown_broker(*id)),
+    match (server.answer(server.admin().decommission(request).await), unknown) {
         (Err(failure), [id]) if failure.is(ErrorCode::BrokerIdNotRegistered) => {
             Err(unknown_broker(*id))
         }
@@ -97,7 +86,7 @@ async fn request(
         {
             Err(Failure::Usage(error.message))
         }
-        (answer, _) => Ok(answer?.is_some()),
+        (answer, _) => answer.map(drop),
     }
 }
 

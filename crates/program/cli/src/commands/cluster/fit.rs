@@ -12,9 +12,7 @@ use thalweg_types::access::Operation::{Alter, AlterConfigs};
 
 use super::arguments::{Decommission, Fit, Rebalance};
 use super::decommission::{self, CORDON_CONFIG};
-use super::{
-    balance, brokers, configure, ids, kafka_endpoint, older, rebalance, stop, wait_for_brokers,
-};
+use super::{balance, brokers, configure, ids, kafka_endpoint, rebalance, stop, wait_for_brokers};
 use crate::client::{Failure, Server};
 
 pub(super) async fn run(server: &Server, arguments: Fit) -> Result<(), Failure> {
@@ -79,19 +77,14 @@ async fn finish(server: &Server, Fit { keep, timeout, output, .. }: Fit) -> Resu
         configure(server, broker.node_id, CORDON_CONFIG, None).await?;
         eprintln!("thalweg: uncordoned broker {}", broker.node_id);
     }
-    let state = older::if_supported(balance::describe(server, true).await)?;
+    let state = balance::describe(server, true).await?;
     let live = || kept.iter().filter(|broker| !broker.fenced).map(|broker| broker.replica_count);
     let (least, most) = (live().min().unwrap_or_default(), live().max().unwrap_or_default());
     // A new topic may have reached the new brokers first, so they need not be empty. Lesser differences are left alone, because
     // supervisors run this after every change, also where balancing is off.
-    let is_uneven = match &state {
-        Some(state) => {
-            state.rebalancing
-                || balance::lacks_replicas(state)
-                || (least < most / 2 && balance::is_uneven(state))
-        }
-        None => least < most / 2,
-    };
+    let is_uneven = state.rebalancing
+        || balance::lacks_replicas(&state)
+        || (least < most / 2 && balance::is_uneven(&state));
     if least > 0 && !is_uneven {
         return Ok(());
     }

@@ -101,7 +101,7 @@ async fn fail_those_elsewhere(
                 Some(Error::new(ErrorCode::NoReassignmentInProgress, message).to_detail());
         }
     }
-    if let Some(gap) = server.gap(view, "topics").await.filter(|_| unchecked > 0) {
+    if let Some(gap) = view.gap("topics").filter(|_| unchecked > 0) {
         let moves = output::counted(unchecked, "move");
         eprintln!("thalweg: {moves} ended, but may have been cancelled or replaced: {gap}");
     }

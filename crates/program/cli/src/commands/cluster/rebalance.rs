@@ -9,7 +9,7 @@ use thalweg_types::ErrorCode;
 use super::arguments::Rebalance;
 use super::balance::{self, Look, Watch};
 use super::decommission::CORDON_CONFIG;
-use super::{older, reassign, warn_of_gone_brokers, write_results};
+use super::{reassign, warn_of_gone_brokers, write_results};
 use crate::arguments::OutputFormat;
 use crate::client::{Failure, Server};
 use report::{Layout, Report};
@@ -32,7 +32,7 @@ pub(super) async fn run(server: &Server, arguments: Rebalance) -> Result<(), Fai
         Some(effects) => Report::of_plan(plan.reassignments, effects),
         None => {
             let (before, view) = Layout::read(server).await?;
-            server.tell_gap(view, UNLISTED).await;
+            server.tell_gap(view, UNLISTED);
             Report::between(&before, &before.after(plan.reassignments))
         }
     };
@@ -47,26 +47,19 @@ async fn execute(
 ) -> Result<(), Failure> {
     let (before, _) = Layout::read(server).await?;
     // People run the command again to go on watching, and that must not lift the throttle.
-    let running = older::if_supported(balance::describe(server, false).await)?;
-    let throttle = running.and_then(|it| it.throttle_bytes_per_second);
+    let throttle = balance::describe(server, false).await?.throttle_bytes_per_second;
     let request = proto::RebalanceRequest {
         cancel: false,
         throttle_bytes_per_second: arguments.throttle.map(|rate| rate.0).or(throttle),
         moves_max: arguments.moves.unwrap_or_default(),
         at_once: arguments.at_once.unwrap_or_default(),
     };
-    let end =
-        if older::if_supported(server.answer(server.admin().rebalance(request).await))?.is_some() {
-            Some(balance::within(arguments.timeout.0, SEQUEL, watch(server)).await?)
-        } else {
-            let carried_out = older::rebalance(server, arguments, &plan.reassignments);
-            balance::within(arguments.timeout.0, older::SEQUEL, carried_out).await?;
-            None
-        };
-    if let Some(stuck) = end.as_ref().and_then(stuck_moves) {
+    server.answer(server.admin().rebalance(request).await)?;
+    let end = balance::within(arguments.timeout.0, SEQUEL, watch(server)).await?;
+    if let Some(stuck) = stuck_moves(&end) {
         return Err(Failure::Incomplete(format!("the other moves have ended, but {stuck}")));
     }
-    let is_cut_short = arguments.moves.is_none() && end.as_ref().is_some_and(balance::is_uneven);
+    let is_cut_short = arguments.moves.is_none() && balance::is_uneven(&end);
     // The controller reuses its advice for a while, but never a plan.
     if is_cut_short && !balance::plan(server, &[], 1).await?.reassignments.is_empty() {
         return Err(Failure::Incomplete(
@@ -76,9 +69,9 @@ async fn execute(
         ));
     }
     let (after, view) = Layout::read(server).await?;
-    server.tell_gap(view, UNLISTED).await;
+    server.tell_gap(view, UNLISTED);
     let mut report = Report::between(&before, &after);
-    report.explain(plan, end);
+    report.explain(plan, Some(end));
     report.write(arguments, reassign::ongoing(server).await?.len())
 }
 
@@ -105,7 +98,7 @@ async fn watch(server: &Server) -> Result<proto::DescribeBalanceResponse, Failur
 /// Ends the rebalance first, because the controller would replace the cancelled moves.
 async fn cancel(server: &Server, format: OutputFormat) -> Result<(), Failure> {
     let request = proto::RebalanceRequest { cancel: true, ..Default::default() };
-    older::if_supported(server.answer(server.admin().rebalance(request).await))?;
+    server.answer(server.admin().rebalance(request).await)?;
     let ongoing = reassign::ongoing(server).await?.into_iter();
     let back =
         ongoing.map(|one| proto::Reassignment { partition: one.partition, replicas: Vec::new() });

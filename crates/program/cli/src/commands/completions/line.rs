@@ -6,7 +6,7 @@ use std::iter::Peekable;
 use std::str::Chars;
 use std::{env, mem};
 
-pub(super) struct Line {
+pub(super) struct CommandLine {
     /// The first one is the program.
     pub(super) words: Vec<String>,
     /// The index of the word that ends at the cursor.
@@ -30,7 +30,7 @@ struct Splitter {
     is_redirected: bool,
 }
 
-impl Line {
+impl CommandLine {
     /// Takes the text before and after the cursor. `None` if the cursor is in no argument.
     pub(super) fn parse(before: &str, after: &str) -> Option<Self> {
         let Splitter { mut words, word, quoting, is_redirected } = Splitter::of(before);

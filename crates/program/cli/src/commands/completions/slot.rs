@@ -8,7 +8,7 @@ use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, Command, CommandFactory as _, value_parser};
 use thalweg_types::TopicName;
 
-use super::line::Line;
+use super::line::CommandLine;
 use crate::arguments::Cli;
 use crate::arguments::connection::innermost;
 
@@ -56,7 +56,7 @@ pub(super) struct Slot {
 
 impl Slot {
     /// `None` if no name belongs there.
-    pub(super) fn at_cursor(line: &Line) -> Option<Self> {
+    pub(super) fn at_cursor(line: &CommandLine) -> Option<Self> {
         let mut words = line.words.clone();
         words[line.cursor].push(MARKER);
         let root = Cli::command();

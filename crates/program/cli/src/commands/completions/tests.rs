@@ -3,9 +3,9 @@
 use super::slot::{Change, Kind, Owner};
 use super::*;
 
-fn line(text: &str) -> Option<Line> {
+fn line(text: &str) -> Option<CommandLine> {
     let (before, after) = text.split_once('|').unwrap();
-    Line::parse(before, after)
+    CommandLine::parse(before, after)
 }
 
 fn slot(text: &str) -> Option<Slot> {

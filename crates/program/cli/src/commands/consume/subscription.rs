@@ -89,7 +89,7 @@ pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Re
 async fn tell_of_hidden_topics(server: &Server) {
     let request = ListTopicsRequest { page_size: 1, ..Default::default() };
     if let Ok(listed) = server.admin().list_topics(request).await {
-        server.tell_gap(View::of(listed.get_ref().filtered), UNMATCHED).await;
+        server.tell_gap(View::of(listed.get_ref().filtered), UNMATCHED);
     }
 }
 
@@ -97,7 +97,7 @@ async fn tell_of_hidden_topics(server: &Server) {
 async fn check_commits(
     server: &Server,
     group: &str,
-    places: &BTreeMap<(String, i32), Place>,
+    places: &BTreeMap<(String, i32), Printed>,
 ) -> Result<(), Failure> {
     let mut printed =
         BTreeMap::from_iter(places.iter().filter_map(|(at, it)| Some((at, it.last_printed?))));
@@ -191,12 +191,12 @@ fn tell_refusals(committed: proto::SubscribeCommitted) {
 
 struct GroupWriter {
     printer: Printer,
-    places: BTreeMap<(String, i32), Place>,
+    places: BTreeMap<(String, i32), Printed>,
 }
 
 /// What to leave out of a partition's batches. Offsets alone cannot say that, because other records may take the place of written ones.
 #[derive(Default)]
-struct Place {
+struct Printed {
     /// Where the stream begins, until its first batch has come. That batch may begin earlier.
     start: Option<Offset>,
     /// The base offset and the CRC of the last batches, in order. A resumed stream begins at the committed offset, and so repeats some.
@@ -276,7 +276,7 @@ impl GroupWriter {
     }
 }
 
-impl Place {
+impl Printed {
     /// Returns whether the batch is new.
     fn remember(&mut self, base_offset: Offset, crc: u32) -> bool {
         let index = self.written.partition_point(|(base, _)| *base < base_offset);
@@ -302,7 +302,7 @@ mod tests {
 
     #[test]
     fn only_the_same_batch_at_the_same_offset_is_a_repeat() {
-        let mut place = Place::default();
+        let mut place = Printed::default();
         let mut are_new = |batches: &[(i64, u32)]| -> Vec<_> {
             batches.iter().map(|(base, crc)| place.remember(Offset(*base), *crc)).collect()
         };

@@ -34,9 +34,8 @@ async fn obstacle(
         return Ok(Some("is internal, so no client may write to it".to_owned()));
     }
     if server.refusal(Describe.on_cluster()).await?.is_none() {
-        // A gateway of an earlier release has no mirrors.
         let described = server.mirror().describe_mirrors(DescribeMirrorsRequest {}).await;
-        let mut mirrors = described.into_iter().flat_map(|it| it.into_inner().topics);
+        let mut mirrors = server.answer(described)?.topics.into_iter();
         let link = mirrors.find(|it| it.name == name.as_str()).and_then(|it| it.link);
         if link.is_some_and(|it| it.state() != State::Promoted) {
             return Ok(Some("is a mirror topic, and read-only until it is promoted".to_owned()));

@@ -52,11 +52,8 @@ impl Scope {
         if let Some(gap) = view.gap("topics").filter(|_| named.is_empty()) {
             missing.push(format!("{gap}. Run this as an admin, or name topics with --topic"));
         }
-        // A gateway that does not say so here still reports a hidden deleted topic as a remainder.
-        if deleted_view == View::Filtered {
-            let things = "deleted topics, which have to be erased too; that needs Delete on them";
-            missing.extend(deleted_view.gap(things));
-        }
+        let things = "deleted topics, which have to be erased too; that needs Delete on them";
+        missing.extend(deleted_view.gap(things));
         missing.extend(scope.refusals(server, has_keys).await?);
         if !missing.is_empty() {
             let more = missing.len().saturating_sub(NAMED_MAX);

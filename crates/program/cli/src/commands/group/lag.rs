@@ -25,7 +25,7 @@ pub(super) async fn run(
         return show(server, ids, by_member, format).await;
     }
     let listed = super::listed(server, &[], &[]).await?;
-    server.tell_gap(View::of(listed.filtered), "groups").await;
+    server.tell_gap(View::of(listed.filtered), "groups");
     // Old clients commit under the empty name, which this call cannot ask for.
     let ids = listed.groups.iter().map(|group| group.group_id.clone()).filter(|id| !id.is_empty());
     show(server, ids.collect(), by_member, format).await?;
@@ -46,7 +46,7 @@ pub(crate) async fn of(
 }
 
 /// Says which of these lags may be too low, because they omit topics.
-pub(crate) async fn tell_gaps(server: &Server, lags: &[proto::GroupLag]) {
+pub(crate) fn tell_gaps(lags: &[proto::GroupLag]) {
     let known = || lags.iter().filter(|lag| lag.error.is_none());
     let partial = known().filter(|lag| lag.filtered()).map(|lag| names::shown(&lag.group_id));
     let things = match Vec::from_iter(partial).as_slice() {
@@ -55,7 +55,7 @@ pub(crate) async fn tell_gaps(server: &Server, lags: &[proto::GroupLag]) {
         several => format!("topics of the groups {}", several.join(", ")),
     };
     let view = known().map(|lag| View::of(lag.filtered)).max().unwrap_or_default();
-    if let Some(gap) = server.gap(view, &things).await {
+    if let Some(gap) = view.gap(&things) {
         eprintln!("thalweg: not all lag is counted: {gap}");
     }
 }
@@ -67,7 +67,7 @@ async fn show(
     format: OutputFormat,
 ) -> Result<(), Failure> {
     let asked = of(server, &ids, false).await?;
-    tell_gaps(server, &asked).await;
+    tell_gaps(&asked);
     let count = asked.len();
     let known = super::answered(asked, |group| (group.group_id.clone(), group.error.take()));
     let facts: Vec<_> = known.iter().map(facts).collect();

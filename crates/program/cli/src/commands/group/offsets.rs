@@ -22,7 +22,7 @@ pub(super) type Offsets = BTreeMap<(String, i32), i64>;
 /// In the format of `kafka-consumer-groups --export`.
 pub(super) async fn print(server: &Server, group: &str) -> Result<(), Failure> {
     let (offsets, view) = of_group(server, group).await?;
-    server.tell_gap(view, &topics_of(group)).await;
+    server.tell_gap(view, &topics_of(group));
     let mut out = io::BufWriter::new(Stdout);
     for ((topic, partition), offset) in offsets {
         writeln!(out, "{topic},{partition},{offset}")?;
@@ -52,8 +52,7 @@ pub(super) async fn of_group(server: &Server, group: &str) -> Result<(Offsets, V
         offsets.extend(one.offset.map(|offset| ((one.topic, one.partition), offset)));
     }
     if offsets.is_empty() {
-        let seen =
-            if server.gap(view, "topics").await.is_some() { " that you may see" } else { "" };
+        let seen = if view.gap("topics").is_some() { " that you may see" } else { "" };
         Err(Failure::Incomplete(format!("group {group} has no committed offsets{seen}")))
     } else {
         Ok((offsets, view))

@@ -38,7 +38,7 @@ pub(super) async fn run(server: &Server, arguments: Reset) -> Result<(), Failure
             let other = other.unwrap_or_default();
             let (offsets, view) = offsets::of_group(server, &other).await?;
             if scopes.is_empty() {
-                check_view(server, view, &other).await?;
+                check_view(view, &other)?;
             }
             by_offset(offsets, &scopes)?
         }
@@ -95,16 +95,11 @@ pub(super) async fn run(server: &Server, arguments: Reset) -> Result<(), Failure
 }
 
 /// A reset of only some of a group's topics must be asked for by their names.
-async fn check_view(server: &Server, view: View, group: &str) -> Result<(), Failure> {
-    match server.gap(view, &offsets::topics_of(group)).await {
-        Some(gap) if view == View::Filtered => Err(Failure::Incomplete(format!(
-            "nothing was changed: {gap}; to reset only the others, name them with --topic"
-        ))),
-        gap => {
-            gap.iter().for_each(|gap| eprintln!("thalweg: {gap}"));
-            Ok(())
-        }
-    }
+fn check_view(view: View, group: &str) -> Result<(), Failure> {
+    let Some(gap) = view.gap(&offsets::topics_of(group)) else { return Ok(()) };
+    Err(Failure::Incomplete(format!(
+        "nothing was changed: {gap}; to reset only the others, name them with --topic"
+    )))
 }
 
 /// Fails unless the caller may reset every topic in which the group has an offset.
@@ -116,7 +111,7 @@ async fn check_all_topics(server: &Server, group: &str, to: To) -> Result<(), Fa
     let request =
         proto::ResetGroupOffsetsRequest { group_id, to, dry_run: true, ..Default::default() };
     let trial = server.answer(server.admin().reset_group_offsets(request).await)?;
-    check_view(server, View::of(trial.filtered), group).await?;
+    check_view(View::of(trial.filtered), group)?;
     for topic in BTreeSet::from_iter(trial.partitions.iter().map(|row| &row.topic)) {
         if let Some(why) = server.refusal(Read.on_topic(topic)).await? {
             return Err(Failure::Incomplete(format!("nothing was changed: {why}")));

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use thalweg_client::Admin;
-use thalweg_metadata_core::SOURCE_RULES_LEVEL;
+use thalweg_metadata_core::{SOURCE_RULES_LEVEL, THALWEG_VERSION};
 use thalweg_mirror::file::{Acls, MirrorFile};
 use thalweg_mirror::{Error, Kafka, Plan};
 use thalweg_mirror_core::Patterns;
@@ -117,7 +117,7 @@ impl Setup {
         let (features, needed) = (self.server.answer(described)?.features, SOURCE_RULES_LEVEL);
         Ok(features
             .iter()
-            .any(|it| it.name == needed.feature && it.level >= i32::from(needed.level)))
+            .any(|it| it.name == THALWEG_VERSION && it.level >= i32::from(needed.level)))
     }
 
     async fn review(&self, topics: &[TopicName], compares: bool) -> Result<Vec<String>, Failure> {

@@ -26,7 +26,7 @@ pub(super) async fn run(
     format: OutputFormat,
 ) -> Result<(), Failure> {
     let found = server.answer(server.mirror().describe_mirrors(DescribeMirrorsRequest {}).await)?;
-    server.tell_gap(View::of(found.filtered), "mirror topics").await;
+    server.tell_gap(View::of(found.filtered), "mirror topics");
     if let Some(name) =
         only.iter().find(|name| !found.topics.iter().any(|it| it.name == name.as_str()))
     {

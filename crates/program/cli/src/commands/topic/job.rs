@@ -103,12 +103,6 @@ impl<'a> Job<'a> {
     ) -> Result<T, Failure> {
         match timeout(CALL_TIME_MAX, call).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
-            Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => {
-                Err(Failure::Incomplete(format!(
-                    "{} runs release 0.1.0, which cannot compact or scrub; upgrade it",
-                    self.server.uri
-                )))
-            }
             Ok(Err(status)) => Err(self.server.failed(status)),
             Err(_elapsed) => Err(Failure::Unreachable {
                 uri: self.server.uri.clone(),

@@ -35,7 +35,7 @@ pub(crate) async fn listed(
 
 pub(super) async fn list(server: &Server, format: OutputFormat) -> Result<(), Failure> {
     let ((topics, view), now) = (listed(server).await?, SystemClock::new().now());
-    server.tell_gap(view, "deleted topics").await;
+    server.tell_gap(view, "deleted topics");
     let fact = |topic: &proto::RestorableTopic| {
         json!({
             "name": topic.name,

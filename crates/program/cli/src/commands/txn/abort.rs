@@ -31,7 +31,7 @@ pub(super) async fn run(server: &Server, arguments: Abort) -> Result<(), Failure
             let response = server.admin().abort_transaction(request).await;
             let response = response.map_err(|status| server.failed(status))?.into_inner();
             let one = response.transaction.unwrap_or_default();
-            server.tell_gap(View::of(one.filtered), "partitions of the transaction").await;
+            server.tell_gap(View::of(one.filtered), "partitions of the transaction");
             if accept_data_loss {
                 wait_until_ended(server, &one).await?;
             }

@@ -25,7 +25,7 @@ pub(super) async fn run(
     let request = proto::ListBlockingTransactionsRequest { topics };
     let listed = server.admin().list_blocking_transactions(request).await;
     let listed = listed.map_err(|status| server.failed(status))?.into_inner();
-    server.tell_gap(View::of(listed.filtered), HIDDEN).await;
+    server.tell_gap(View::of(listed.filtered), HIDDEN);
     let all = &listed.transactions;
     let facts: Vec<_> = all.iter().map(facts).collect();
     output::write(format, &facts, &HEADING, all.iter().map(row).collect())?;

@@ -105,8 +105,7 @@ pub(super) async fn add_partitions(visit: &Visit) -> Result<Plan<'_>, Problem> {
     Problem::check(refusal.filter(|_| !is_compacted))?;
     let command =
         Command::new("topic add-partitions").operand(name).option("--partitions", partition_count);
-    let risks =
-        growth::Risks::of(&mut visit.gateway.admin(), &mut visit.gateway.security(), name).await;
+    let risks = growth::Risks::of(&mut visit.gateway.admin(), name).await;
     Ok(Plan {
         effect: html! {
             p { strong { (text::name(name)) } " grows from " (had) " to " (text::counted(partition_count, "partition")) ". They cannot be removed again." }

@@ -89,11 +89,8 @@ impl Clusters {
                 .map(|at| position.conflict(at, Direction::Forward))
                 .or_else(|| position.tried(survey, is_due).first().map(|at| position.trial(at)));
             if let Some(conflict) = conflict {
-                // With a way back, the group can stay at the source, and the copier goes on naming it. Without records, no command could settle it.
-                match writes_back
-                    || !survey.records_owners
-                    || (position.runs_at_destination && !position.group.has_members)
-                {
+                // With a way back, the group can stay at the source, and the copier goes on naming it.
+                match writes_back || (position.runs_at_destination && !position.group.has_members) {
                     true => review.notes.push(conflict),
                     false => refusals.push(Error::refusal(conflict)),
                 }

@@ -11,13 +11,13 @@ use thalweg_replication_core::{ControllerLease, Lease as State};
 use thalweg_types::Moment;
 
 #[derive(Debug)]
-pub(crate) struct Lease {
+pub(crate) struct SharedLease {
     rule: Mutex<ControllerLease>,
     /// In milliseconds; 0 before the first confirmation. It spares the partitions the lock while all is well.
     sure_until: AtomicU64,
 }
 
-impl Lease {
+impl SharedLease {
     /// `return_timeout`: how long the controller waits for a broker whose stream has ended.
     pub(crate) fn new(session_timeout: Duration, return_timeout: Duration) -> Self {
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn every_thread_sees_what_the_rule_says() {
-        let lease = Lease::new(Duration::from_secs(8), Duration::from_secs(1));
+        let lease = SharedLease::new(Duration::from_secs(8), Duration::from_secs(1));
         assert_eq!(lease.at(Moment(0)), State::Ended, "never confirmed");
         lease.confirm(Moment(1_000));
         assert_eq!(lease.at(Moment(1_749)), State::Sure);

@@ -61,10 +61,6 @@ pub(super) struct FollowerStream {
     hub: Arc<PartitionHub>,
     /// Shared with the streams of all other followers.
     budget: Arc<CopyBudget>,
-    /// A follower of release 0.4.0 or earlier does not. Its copies are throttled, but not paced.
-    takes_parts: bool,
-    /// A follower of release 0.5.0 or earlier does not, so its copies do not wait for its disk.
-    flushes_parts: bool,
     /// Spares the reports a lock while nothing is copied.
     has_unflushed_copies: AtomicBool,
     /// As the follower last asked.
@@ -153,8 +149,6 @@ impl FollowerStream {
             state,
             hub,
             budget,
-            takes_parts: hello.takes_parts,
-            flushes_parts: hello.flushes_parts,
             has_unflushed_copies: AtomicBool::new(false),
             defers_commits: AtomicBool::new(false),
             filled: Notify::new(),

@@ -115,6 +115,7 @@ impl Following {
             window_bytes: WINDOW_BYTES,
             partition_window_bytes: PARTITION_WINDOW_BYTES,
             cluster_id: cluster,
+            // A leader of release 0.6.0 asks for both.
             takes_parts: true,
             flushes_parts: true,
         }

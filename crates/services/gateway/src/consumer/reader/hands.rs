@@ -14,16 +14,16 @@ use std::time::Duration;
 
 use thalweg_routes::{FetchCall, Fetched, FetchedPartition};
 use thalweg_rpc::Error;
-use thalweg_rpc::unsent::{Lease, Share};
+use thalweg_rpc::unsent::{MessageMemory, Share};
 use thalweg_types::{Caller, TopicPartition};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep_until};
 
 use super::in_hand::InHand;
 use super::{Terms, or_never, permitted};
-use crate::room::Room;
+use crate::room::ResponseRoom;
 use crate::shared::Shared;
-use crate::turns::Turn;
+use crate::turns::ThreadTurn;
 
 const KEPT_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -43,7 +43,7 @@ pub(super) const BRIEF_WAIT: Duration = Duration::from_millis(1);
 pub(super) struct Hands {
     shared: Arc<Shared>,
     caller: Arc<Caller>,
-    pub(super) room: Room,
+    pub(super) room: ResponseRoom,
     pub(super) list: VecDeque<InHand>,
     kept: Option<Share>,
     used_at: Instant,
@@ -66,12 +66,12 @@ enum Lack {
 /// What a fetch has waited for. It is held until the message is made.
 #[derive(Default)]
 struct Claims {
-    lease: Option<Lease>,
+    lease: Option<MessageMemory>,
     turn: Option<OwnedSemaphorePermit>,
     /// The memory of compressed records while they wait for a thread.
-    work: Option<Lease>,
+    work: Option<MessageMemory>,
     /// For a filter.
-    thread: Option<Turn>,
+    thread: Option<ThreadTurn>,
 }
 
 /// The result of [`Hands::fetch`], for [`Hands::accept`].
@@ -83,7 +83,7 @@ pub(super) struct Brought {
 }
 
 impl Hands {
-    pub(super) fn new(shared: Arc<Shared>, caller: Arc<Caller>, room: Room) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, caller: Arc<Caller>, room: ResponseRoom) -> Self {
         Self {
             shared,
             caller,
@@ -210,7 +210,11 @@ impl Hands {
     }
 
     /// The memory for a message of the records in hand. After `None`, call [`Self::shed`] and fetch again.
-    pub(super) async fn lease(&mut self, wanted_bytes: usize, has_filter: bool) -> Option<Lease> {
+    pub(super) async fn lease(
+        &mut self,
+        wanted_bytes: usize,
+        has_filter: bool,
+    ) -> Option<MessageMemory> {
         self.used_at = Instant::now();
         let is_heavy = self.list.iter().any(InHand::is_heavy);
         if is_heavy && self.claims.turn.is_none() && !self.keep() && !self.room.outlet.is_fast() {

@@ -11,6 +11,7 @@ use thalweg_client_core::membership::{
     TopicKey,
 };
 use thalweg_kafka::messages::Response;
+use thalweg_metadata_core::is_internal_topic;
 use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Describe;
 use thalweg_types::{CoordinatorKey, ErrorCode, Moment, TopicName, TopicPartition};
@@ -200,7 +201,7 @@ impl Driver {
                 TopicKey::Name(name) => image.topic(name.as_str()),
                 TopicKey::Id(id) => image.topic_by_id(id),
             }?;
-            let is_internal = image.is_internal_topic(&topic.name);
+            let is_internal = is_internal_topic(&topic.name);
             let listed =
                 Listed { id: topic.id, partition_count: topic.partition_count(), is_internal };
             Some((topic.name.clone(), listed))
@@ -217,7 +218,7 @@ impl Driver {
         let (image, authorizer) = (self.shared.feed.image(), &self.shared.authorizer);
         // Kafka's consumers leave internal topics out of patterns too.
         let matches = |name: &&TopicName| {
-            !image.is_internal_topic(name)
+            !is_internal_topic(name)
                 && pattern.matches(name)
                 && authorizer.allows(&client.caller, Describe.on_topic(name.as_str()))
         };

@@ -47,7 +47,7 @@ const DOUBT_PAUSE: Duration = Duration::from_millis(10);
 /// Most notices queued for a client. A client that leaves this many is not reading at all.
 const NOTICES_MAX: usize = 256;
 
-pub(super) struct Session {
+pub(super) struct SubscribeSession {
     shared: Arc<Shared>,
     options: Arc<Options>,
     membership: Membership,
@@ -82,7 +82,7 @@ pub(super) struct Session {
     patience: Patience,
 }
 
-impl Session {
+impl SubscribeSession {
     pub(super) fn new(
         shared: Arc<Shared>,
         options: Options,

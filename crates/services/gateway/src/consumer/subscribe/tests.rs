@@ -322,7 +322,8 @@ impl Client {
         let subscribed = tokio::spawn(async move {
             let deadline = Deadline::at(tokio::time::Instant::now() + 10 * PATIENCE);
             let context = CallContext::new(Arc::new(Caller::local()), deadline);
-            subscribe(shared, ReceiverStream::new(asked), context, Room::default(), told).await
+            subscribe(shared, ReceiverStream::new(asked), context, ResponseRoom::default(), told)
+                .await
         });
         let client =
             Self { logs, coordinator, requests, messages, subscribed, publisher, _stop: stop };

@@ -43,7 +43,7 @@ fn first_token() -> Token {
 
 #[test]
 fn a_token_that_is_cut_or_changed_is_refused() {
-    let mut turn = Turn::begin(first_token(), 1, Ahead::Nothing, &topic(2)).unwrap();
+    let mut turn = TokenTurn::begin(first_token(), 1, Ahead::Nothing, &topic(2)).unwrap();
     turn.count(PartitionIndex(1), 300);
     let bytes = turn.token().to_bytes();
     assert_eq!(Token::parse(&bytes).unwrap().as_ref(), Some(turn.token()));
@@ -74,7 +74,7 @@ proptest! {
             for place in 0..request_count.min(answer_count + lag + 1) {
                 let sent = tokens[place.saturating_sub(lag) as usize].clone();
                 let (number, ahead) = (kept.last_number + 1 + place, Ahead::Stream(tokens.last()));
-                let mut turn = Turn::begin(sent, number, ahead, &topic(partition_count)).unwrap();
+                let mut turn = TokenTurn::begin(sent, number, ahead, &topic(partition_count)).unwrap();
                 let batch = (turn.partition_count(), turn.keyless(), turn.sequences());
                 match seen.entry(number) {
                     Entry::Vacant(first) => drop(first.insert(batch)),
@@ -92,7 +92,7 @@ proptest! {
 fn added_partitions_are_used_from_the_fifth_request_after_they_are_seen() {
     let mut token = first_token();
     let counts = (1..=7).map(|number| {
-        let turn = Turn::begin(token.clone(), number, Ahead::Nothing, &topic(3)).unwrap();
+        let turn = TokenTurn::begin(token.clone(), number, Ahead::Nothing, &topic(3)).unwrap();
         token = turn.token().clone();
         turn.partition_count()
     });

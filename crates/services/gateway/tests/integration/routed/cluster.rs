@@ -163,13 +163,11 @@ impl Cluster {
     pub(crate) fn coordinate(&self, id: i32, port: u16) {
         self.register(id, port, NodeRole::Coordinator);
         self.assign("__consumer_offsets", id);
-        self.publish(vec![transaction_level(0)]);
     }
 
     /// The same for all transactions, at the node that coordinates the groups.
     pub(crate) fn coordinate_transactions(&self, id: i32) {
         self.assign("__transaction_state", id);
-        self.publish(vec![transaction_level(2)]);
     }
 
     fn assign(&self, topic: &str, id: i32) {
@@ -264,8 +262,4 @@ fn registered(id: i32, port: u16, role: NodeRole) -> Record {
 /// All brokers, `leader` first.
 fn led_by(leader: i32, brokers: i32) -> Vec<i32> {
     (leader..=brokers).chain(1..leader).collect()
-}
-
-fn transaction_level(level: i16) -> Record {
-    Record::FeatureSet { name: "transaction.version".to_owned(), level }
 }

@@ -5,7 +5,6 @@ use thalweg_testkit::network::Party;
 use thalweg_testkit::{Cluster, Finished, Operator as _, Shape, finish, wait_until};
 
 use crate::cluster::alone;
-use crate::releases::unpack_program;
 
 fn run(cluster: &Cluster, arguments: &str) -> Finished {
     finish(&mut cluster.command(&arguments.split(' ').collect::<Vec<_>>()), b"")
@@ -147,30 +146,4 @@ fn faulty_moves_are_refused_whole_and_a_decommission_outlasts_its_command() {
     });
     assert!(cluster.wait_end(Party::Broker(1)).success());
     assert_eq!(cluster.ok("consume t").lines().count(), 60);
-}
-
-#[test]
-#[ignore = "needs the program of an older release than the last; part of make soak"]
-fn the_commands_carry_out_the_plans_of_a_controller_of_release_0_4_0() {
-    let _alone = alone();
-    let place = tempfile::tempdir().expect("a folder");
-    let Some(old) = unpack_program("0.4.0", place.path()) else { return };
-    let Some(mut cluster) = Cluster::prepare("an old controller", &Shape::new(1, 2, 1)) else {
-        return;
-    };
-    cluster.set_program(Party::Controller(1), old);
-    cluster.start_all();
-    let (first, second) = (cluster.id_of_broker(1), cluster.id_of_broker(2));
-    cluster.ok("topic create t --partitions 2 --replication-factor 1");
-    cluster.ok(&format!("cluster reassign t:0={first} t:1={first} --wait"));
-    assert!(!cluster.ok("cluster nodes").contains("SHARE"));
-
-    assert_eq!(json(&cluster, "cluster rebalance")["partitions"][0]["from"][0], first);
-    let done = json(&cluster, "cluster rebalance --execute");
-    assert_eq!((&done["partitions"][0]["replicas"][0], fullest(&cluster).1), (&second.into(), 1));
-    let said = run(&cluster, &format!("cluster decommission {first} {second}")).expect_failure();
-    assert!(said.contains("nothing was changed"), "{said}");
-    cluster.ok(&format!("cluster decommission {first} --wait"));
-    assert!(cluster.wait_end(Party::Broker(1)).success());
-    assert_eq!(fullest(&cluster), (second, 2));
 }

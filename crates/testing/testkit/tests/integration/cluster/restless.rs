@@ -4,8 +4,6 @@ use serde_json::Value;
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{Cluster, Operator as _, Shape, finish, wait_until};
 
-use crate::releases::unpack_program;
-
 #[test]
 fn compacting_and_scrubbing_leave_an_unfinished_copy_out() {
     let Some(cluster) = Cluster::start("restless", &Shape::new(1, 1, 1).restless()) else { return };
@@ -33,30 +31,4 @@ fn deleting_records_does_not_wait_for_an_unfinished_copy() {
     cluster.ok("topic delete-records t --partition 0 --before 1");
 
     assert_eq!(cluster.ok("consume t --from earliest"), "new\n");
-}
-
-/// That release does not say in a topic's description which replicas are being added.
-#[test]
-#[ignore = "needs the program of an older release than the last; part of make soak"]
-fn doctor_misses_no_replica_of_a_move_on_release_0_5_0() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(old) = unpack_program("0.5.0", folder.path()) else { return };
-    let Some(mut cluster) = Cluster::prepare("doctor", &Shape::new(1, 1, 1).restless()) else {
-        return;
-    };
-    let new = cluster.command(&[]).get_program().into();
-    cluster.parties().into_iter().for_each(|party| cluster.set_program(party, old.clone()));
-    cluster.start_all();
-    // Commands use this program, while the old gateway runs on.
-    cluster.set_program(Party::Gateway(1), new);
-    wait_until("the gateway knows of the move", || {
-        cluster.json("cluster reassignments").len() == 1
-    });
-
-    let examined = finish(&mut cluster.command_of("doctor --watch 10ms --json"), b"");
-    let examined: Value = serde_json::from_slice(&examined.stdout).unwrap();
-    let has =
-        |check| examined["findings"].as_array().unwrap().iter().any(|it| it["check"] == check);
-    assert!(has("moves") && !has("under-replicated"), "{examined}");
-    assert!(has("internal topics"), "the copy counts as a second replica: {examined}");
 }

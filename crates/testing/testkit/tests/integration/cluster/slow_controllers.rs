@@ -80,21 +80,24 @@ fn a_directory_that_release_0_5_0_left_ahead_of_its_log_starts() {
     let _alone = alone();
     let place = tempfile::tempdir().expect("a folder");
     let Some(old) = unpack_program("0.5.0", place.path()) else { return };
-    let Some(mut stage) = Stage::prepare("a state of 0.5.0 ahead of its log") else { return };
-    let new = stage.cluster.bare_command(Party::Gateway(1)).get_program().to_owned();
-    (1..=3).for_each(|it| stage.cluster.set_program(Party::Controller(it), old.clone()));
-    stage.cluster.start_all();
-
     for _ in 0..KILLS_TO_MEET {
+        let Some(mut stage) = Stage::prepare("a state of 0.5.0 ahead of its log") else { return };
+        let new = stage.cluster.bare_command(Party::Gateway(1)).get_program().to_owned();
+        let parties = stage.cluster.parties();
+        parties.iter().for_each(|it| stage.cluster.set_program(*it, old.clone()));
+        stage.cluster.start_all();
         let active = stage.cluster.wait_active_controller(None);
         stage.kill_while_slow(active, 60_000, Duration::from_secs(2));
-        stage.cluster.set_program(Party::Controller(active), new.clone().into());
-        if stage.restart(active) {
+        for party in parties {
+            if party != Party::Controller(active) {
+                stage.cluster.kill(party);
+            }
+            stage.cluster.set_program(party, new.clone().into());
+        }
+        stage.cluster.start_all();
+        if stage.cluster.log(Party::Controller(active)).contains(AHEAD) {
             return stage.expect_whole(active);
         }
-        assert!(stage.cluster.terminate(Party::Controller(active)).success());
-        stage.cluster.set_program(Party::Controller(active), old.clone());
-        stage.restart(active);
     }
     panic!("no kill left the state ahead of the log");
 }

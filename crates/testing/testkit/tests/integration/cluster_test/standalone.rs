@@ -93,32 +93,8 @@ fn missing_permissions_are_named_as_the_commands_of_the_guide_which_then_suffice
 }
 
 #[test]
-fn checks_of_features_that_are_off_are_skipped_with_the_reason() {
-    let Some(mut server) = Server::prepare(TEST, &SMALL) else { return };
-    if Command::new("zstd").arg("-V").output().is_err() {
-        return skip(TEST, "zstd is not installed");
-    }
-    // A cluster of the first release has none of the later features.
-    let stored =
-        repository().join("crates/testing/testkit/releases/0.1.0/standalone-clean.tar.zst");
-    let mut unpack = Command::new("tar");
-    unpack.args(["--zstd", "-xf"]).arg(stored).arg("./data");
-    finish(unpack.current_dir(server.data_directory().parent().unwrap()), b"").expect_success();
-    server.restart();
-
-    let ended = run(&server, "--for 1s --rate 20 --output json").expect(0);
-
-    ended.expect_nothing_wrong();
-    let skipped = ["committed transaction", "aborted transaction", "queue", "schema"];
-    assert_eq!(ended.checks("skipped"), [&skipped[..], &FURTHER].concat());
-    for name in FURTHER {
-        let reason = "the feature version thalweg.version is 0, and not 5";
-        assert_eq!(ended.check(name)["detail"], reason);
-    }
-    assert_eq!(ended.check("queue")["detail"], "the feature version share.version is 0");
-    assert_eq!(listed(&server, "topic list"), [""; 0]);
-
-    server.ok("cluster features --latest");
+fn a_check_that_cannot_run_is_skipped_with_the_reason() {
+    let Some(server) = Server::start_with(TEST, &SMALL) else { return };
     server.ok("schema mode --set READONLY");
     let ended = run(&server, "--output json").expect(0);
 

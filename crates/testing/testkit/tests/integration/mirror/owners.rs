@@ -204,7 +204,6 @@ fn a_mirror_that_release_0_4_0_began_goes_on() {
     produce(&source, "orders", 5..8);
     wait_copied(&here, "orders", 8);
     here.ok("mirror promote mirror.toml clicks --producers-stopped");
-    here.ok("cluster features --latest");
     here.ok("mirror sync mirror.toml billing --keep-offsets");
     here.ok("mirror promote mirror.toml orders --producers-stopped");
     ["orders", "clicks"].iter().for_each(|topic| produce(&here, topic, 8..9));

@@ -13,7 +13,7 @@ use thalweg_types::TopicName;
 use super::MOVES_PER_CALL;
 use crate::arguments::OutputFormat;
 use crate::client::{Failure, Server};
-use crate::commands::cluster::{older, write_results};
+use crate::commands::cluster::write_results;
 
 /// Largest file with moves: far more than a cluster has partitions.
 const FILE_BYTES_MAX: u64 = 64 << 20;
@@ -110,13 +110,7 @@ async fn faults(
     let mut faults = Vec::new();
     for some in first.chunks(MOVES_PER_CALL) {
         let request = proto::CheckReassignmentRequest { reassignments: some.to_vec() };
-        let answer = server.answer(server.admin().check_reassignment(request).await);
-        let Some(checked) = older::if_supported(answer)? else {
-            eprintln!(
-                "thalweg: a cluster of release 0.4.0 or earlier cannot check moves beforehand"
-            );
-            break;
-        };
+        let checked = server.answer(server.admin().check_reassignment(request).await)?;
         faults.extend(checked.results.into_iter().filter(|result| result.error.is_some()));
     }
     let twice = Error::invalid_request("the partition is listed more than once").not_applied();

@@ -45,7 +45,7 @@ impl Both<'_> {
             BTreeSet::from_iter(contents.versions.iter().map(|it| (&it.subject, it.version)));
         let request = proto::ListVersionsRequest::default();
         let listed = self.here.answer(self.here.registry().list_versions(request).await)?;
-        if let Some(gap) = self.here.gap(View::of(listed.filtered), "subjects here").await {
+        if let Some(gap) = View::of(listed.filtered).gap("subjects here") {
             self.report.note("not all subjects were compared", &gap);
         }
         for ours in listed.versions {

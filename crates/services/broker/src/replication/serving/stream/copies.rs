@@ -229,11 +229,9 @@ impl FollowerStream {
             if copies.is_first_begun {
                 return None;
             }
-            if self.flushes_parts {
-                let bytes = read.batches.iter().flatten().map(Bytes::len).sum();
-                copies.disk.sent(read.partition.id(), read.cursor.from, bytes, now.monotonic_us);
-                self.has_unflushed_copies.store(true, Relaxed);
-            }
+            let bytes = read.batches.iter().flatten().map(Bytes::len).sum();
+            copies.disk.sent(read.partition.id(), read.cursor.from, bytes, now.monotonic_us);
+            self.has_unflushed_copies.store(true, Relaxed);
         }
         copies.loaded.pop_front().map(|copy| copy.read)
     }
@@ -277,7 +275,7 @@ impl FollowerStream {
     fn load_copy(&self, PendingRead { partition, cursor, slice }: PendingRead) {
         let _critical = Critical::enter("a read for a new replica");
         let batches = slice.load();
-        let unsent = batches.as_ref().ok().filter(|_| self.takes_parts).map(|batches| {
+        let unsent = batches.as_ref().ok().map(|batches| {
             let push = partition.preview_push(cursor, batches.clone());
             wire::push_to_proto(partition.id(), &push.cursor, push.batches, push.appended_at)
                 .encode_to_vec()

@@ -290,10 +290,9 @@ fn a_deferred_commit_joins_the_push_of_another_partition() {
 }
 
 /// A stream that has one large batch for a replica that a move adds.
-async fn copying(takes_parts: bool) -> (Fixture, Arc<FollowerStream>, Arc<Partition>) {
+async fn copying() -> (Fixture, Arc<FollowerStream>, Arc<Partition>) {
     let fixture = Fixture::stepped().with_clock(Arc::new(SimClock::new(Timestamp(1_000))));
-    let mut stream = stream(&fixture);
-    Arc::get_mut(&mut stream).unwrap().takes_parts = takes_parts;
+    let stream = stream(&fixture);
     let moving = partition_with(&fixture, 0, fixture::batch(10_000));
     fixture.log_dir.step_flush().unwrap();
     moving.handle_adding(&[FOLLOWER]);
@@ -308,7 +307,7 @@ async fn next(stream: &Arc<FollowerStream>) -> proto::ReplicateResponse {
 
 #[tokio::test]
 async fn live_records_pass_between_the_parts_of_a_copied_batch() {
-    let (fixture, stream, moving) = copying(true).await;
+    let (fixture, stream, moving) = copying().await;
     let mut parts = wire::PushParts::default();
     assert_eq!(parts.add(next(&stream).await.part.unwrap()), Ok(None));
     assert!(stream.compose_in_turn().is_empty(), "the first part is not acknowledged");
@@ -330,7 +329,7 @@ async fn live_records_pass_between_the_parts_of_a_copied_batch() {
 
 #[tokio::test]
 async fn a_copy_outruns_the_writes_to_its_partition_whatever_the_delay() {
-    let (_fixture, stream, moving) = copying(true).await;
+    let (_fixture, stream, moving) = copying().await;
     next(&stream).await.part.unwrap();
     let batch = fixture::batch(1_000);
     moving.append(batch.clone(), &fixture::checked(&batch), Acks::Leader, None, None).unwrap();
@@ -338,15 +337,8 @@ async fn a_copy_outruns_the_writes_to_its_partition_whatever_the_delay() {
 }
 
 #[tokio::test]
-async fn a_follower_that_takes_no_parts_gets_whole_pushes() {
-    let (_fixture, stream, _moving) = copying(false).await;
-    let response = next(&stream).await;
-    assert_eq!((response.pushes.len(), response.part), (1, None));
-}
-
-#[tokio::test]
 async fn a_deposed_leader_abandons_its_copy_and_the_next_one_arrives_whole() {
-    let (fixture, stream, moving) = copying(true).await;
+    let (fixture, stream, moving) = copying().await;
     let (mut parts, other) = (wire::PushParts::default(), partition(&fixture, 1));
     parts.add(next(&stream).await.part.unwrap()).unwrap();
     fixture::follow(&moving, 3, 2);

@@ -7,7 +7,7 @@ use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 use tokio::time::Instant;
 
-use super::Session;
+use super::SubscribeSession;
 use crate::consumer::subscribe::slots::Slots;
 use crate::convert;
 use crate::decode::Form;
@@ -34,7 +34,7 @@ impl Patience {
     }
 }
 
-impl Session {
+impl SubscribeSession {
     pub(super) fn acknowledge(
         &mut self,
         positions: proto::PartitionPositions,

@@ -9,7 +9,7 @@ use thalweg_proto::consumer::v1 as proto;
 use thalweg_rpc::Error;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{NOTICES_MAX, Session, Told, refs};
+use super::{NOTICES_MAX, SubscribeSession, Told, refs};
 use crate::consumer::subscribe::commits::{Commit, Results, passes_soon};
 use crate::drain::LAST_COMMIT_WAIT_MAX;
 use crate::groups::offsets::TopicIds;
@@ -38,7 +38,7 @@ impl Revocation {
     }
 }
 
-impl Session {
+impl SubscribeSession {
     pub(super) fn is_commit_due(&mut self, now: Instant) -> bool {
         if let Some(revocation) = self.revocation.as_mut().filter(|it| !it.is_committing)
             && (now >= revocation.until || self.slots.can_give_up())

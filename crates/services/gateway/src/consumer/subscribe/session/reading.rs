@@ -6,7 +6,7 @@ use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
 use tokio::time::Instant;
 
-use super::Session;
+use super::SubscribeSession;
 use crate::consumer::messages::subscribed;
 use crate::consumer::reader::{Cause, Cut, Event, Gap, Track};
 use crate::consumer::subscribe::Messages;
@@ -24,7 +24,7 @@ pub(super) enum Detour {
     Starting,
 }
 
-impl Session {
+impl SubscribeSession {
     /// `None` while the partition has no position that belongs to its slot.
     pub(super) fn track(&self, name: &Name) -> Option<&Track> {
         let track = self.reader.tracks().get(&partition_of(name)?);

@@ -4,7 +4,6 @@ use thalweg_kafka::messages::txn_offset_commit::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use thalweg_kafka::messages::{EndTxnResponse, TxnOffsetCommitResponse};
-use thalweg_metadata_core::{Record, TRANSACTION_VERSION};
 use thalweg_proto::consumer::v1::OffsetToCommit;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_record::{BatchBuilder, BatchHeader};
@@ -55,20 +54,6 @@ async fn only_batches_that_are_what_their_request_says_are_written() {
     assert!(
         stored.iter().all(|batch| BatchHeader::parse(batch).unwrap().attributes.is_transactional())
     );
-}
-
-#[tokio::test]
-async fn a_cluster_without_the_feature_says_how_to_get_it() {
-    let off = Record::FeatureSet { name: TRANSACTION_VERSION.to_owned(), level: 0 };
-    let rig = Rig::start(&[("orders", 1)]).await.pretend(&[off]).await;
-    let pay = proto::ProducerSequence { transactional_id: "pay".to_owned(), ..Default::default() };
-    let init =
-        proto::InitProducerRequest { transactional_id: "pay".to_owned(), ..Default::default() };
-    let refused = Error::from(rig.producer().init_producer(init).await.unwrap_err());
-    for error in [refused, rig.refused(in_transaction(&pay, &["a"])).await] {
-        assert_refused(&error, ErrorCode::TransactionalIdAuthorizationFailed);
-        assert!(error.message.contains("cluster features"), "{error}");
-    }
 }
 
 #[tokio::test]
