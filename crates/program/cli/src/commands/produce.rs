@@ -13,7 +13,6 @@ mod csv;
 mod documents;
 mod dumps;
 mod encoder;
-mod guess;
 mod lines;
 mod outlet;
 mod placement;

@@ -150,10 +150,10 @@ fn a_file_with_a_mistake_writes_nothing_and_names_the_line() {
 }
 
 #[test]
-fn dumps_come_back_with_their_partitions_and_are_named_without_their_flag() {
+fn dumps_come_back_with_their_partitions() {
     let Some((server, shell)) = Shell::standalone(&[]) else { return };
     let Some(mut kcat) = kcat(server.kafka(), "produce: dumps") else { return };
-    for topic in ["old", "kcat", "json", "lines"] {
+    for topic in ["old", "kcat", "json"] {
         shell.ok(&format!("topic create {topic} -p 3 -c retention.ms=-1"));
     }
     assert_says(
@@ -177,19 +177,5 @@ fn dumps_come_back_with_their_partitions_and_are_named_without_their_flag() {
             shell.ok(&format!("consume {format} --output json")).replace(format, "old"),
             own
         );
-    }
-    for (format, content) in [
-        ("kcat", &dump[..]),
-        ("json", own.as_bytes()),
-        ("rpk", RPK.as_bytes()),
-        ("csv", b"id;name\n1;Ann"),
-        ("documents", b"{\n  \"id\": 7\n}"),
-        ("documents", b"[{\"id\": 7}]"),
-    ] {
-        assert_says(&produce(&shell, "lines", content).stderr, &format!("--input {format} reads"));
-    }
-    for content in ["Hello, world\nBye, world", "{\"a\":1,\"b\":2}\n{\"a\":3,\"b\":4}", "[INFO] up"]
-    {
-        assert!(!produce(&shell, "lines", content).stderr.contains("thalweg:"), "{content}");
     }
 }

@@ -9,14 +9,16 @@ use thalweg_notation::record_json::{self, Invalid, Parsed};
 use super::arguments::{InputFormat, Produce};
 use super::csv::Csv;
 use super::documents::{self, Document};
+use super::dumps;
 use super::encoder::Encoder;
 use super::outlet::{Line, Sink, Stopped};
 use super::text::{self, Text};
 use super::timestamps::Timestamps;
 use super::warnings::Warnings;
-use super::{dumps, guess};
 
 const IGNORED_PARTITION: &str = "has a `partition`, which is ignored without --keep-partitions; a record's key chooses its partition";
+
+const OTHER_FORMATS: &str = "; other JSON needs --input rpk, --input kcat or --input documents";
 
 pub(super) struct Records<'a> {
     pub(super) format: InputFormat,
@@ -26,8 +28,6 @@ pub(super) struct Records<'a> {
     key_separator: Option<memmem::Finder<'a>>,
     text: Text,
     csv: Csv,
-    /// The start of the first line of text, until the second shows what the input is.
-    first_line: Option<String>,
     line_number: u64,
     /// Of the input since the last record.
     input_bytes: u64,
@@ -53,7 +53,6 @@ impl<'a> Records<'a> {
             key_separator: arguments.key_separator.as_ref().map(|it| memmem::Finder::new(&it.0)),
             text: Text::default(),
             csv: Csv::new(arguments),
-            first_line: None,
             line_number: 1,
             input_bytes: 0,
             warnings,
@@ -78,7 +77,7 @@ impl<'a> Records<'a> {
         match self.format {
             InputFormat::Json if content.trim_ascii().is_empty() => {}
             InputFormat::Json => {
-                let parsed = parse_json(content).map_err(Stopped::BadLine)?;
+                let parsed = parse_json(number, content).map_err(Stopped::BadLine)?;
                 let matters = self.arguments.keep_partitions || self.warns_of_partition();
                 self.send_dumped((parsed, matters.then(|| partition_in(content)).flatten()))?;
             }
@@ -95,8 +94,6 @@ impl<'a> Records<'a> {
             // A blank line is no key.
             InputFormat::Text if content.is_empty() && self.arguments.tombstone => {}
             InputFormat::Text => {
-                self.guess_format(content);
-                self.first_line = (number == 1).then(|| guess::start_of(content));
                 text::warn_if_odd(number, content, &mut self.warnings);
                 self.send_plain(content)?;
             }
@@ -117,8 +114,7 @@ impl<'a> Records<'a> {
     }
 
     /// The input has ended.
-    pub(super) fn finish(&mut self) -> Result<(), Stopped> {
-        self.guess_format(b"");
+    pub(super) fn finish(&self) -> Result<(), Stopped> {
         self.csv.finish()
     }
 
@@ -130,18 +126,6 @@ impl<'a> Records<'a> {
     /// Of the line that is being read, counted from 1.
     pub(super) fn line_number(&self) -> u64 {
         self.line_number
-    }
-
-    fn guess_format(&mut self, second_line: &[u8]) {
-        let Some(first) = self.first_line.take() else { return };
-        let second = guess::start_of(second_line);
-        let guessed = guess::json(&first, &second)
-            .or_else(|| guess::by_name(self.arguments.file.as_deref()?))
-            .or_else(|| guess::csv(&first, &second).filter(|_| self.key_separator.is_none()));
-        if let Some(what) = guessed {
-            let sequel = ". Each line is sent as one record; if this is intended, use --input raw";
-            self.warnings.give_with(1, what, sequel);
-        }
     }
 
     fn send_plain(&mut self, content: &[u8]) -> Result<(), Stopped> {
@@ -228,15 +212,14 @@ fn partition_in(line: &[u8]) -> Option<i32> {
     Some(serde_json::from_value(named).unwrap_or(-1))
 }
 
-fn parse_json(line: &[u8]) -> Result<Parsed<'_>, String> {
+fn parse_json(number: u64, line: &[u8]) -> Result<Parsed<'_>, String> {
     let text = str::from_utf8(line).map_err(|_| Invalid::from("not UTF-8"));
     text.and_then(record_json::parse).map_err(|invalid| {
-        match (guess::not_an_export(&guess::start_of(line)), &invalid) {
-            (Some(what), _) => format!("{invalid}; it {what}"),
-            (None, Invalid::UnknownField(_)) => {
-                format!("{invalid}; to send each line as a value, leave out --input json")
-            }
-            (None, Invalid::Other(_)) => invalid.to_string(),
-        }
+        let advice = match invalid {
+            Invalid::UnknownField(_) => "; to send each line as a value, leave out --input json",
+            Invalid::Other(_) => "",
+        };
+        // A file of another format fails in its first line.
+        format!("{invalid}{advice}{}", if number == 1 { OTHER_FORMATS } else { "" })
     })
 }
