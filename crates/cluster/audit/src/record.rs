@@ -20,8 +20,6 @@
 //! The fields after `kind` are left out when empty. A record whose write had an unknown outcome is sent again, so it may be stored twice,
 //! byte for byte.
 
-use std::fmt::Write as _;
-
 use ring::digest::{Digest, SHA256, digest};
 use serde::{Deserialize, Serialize};
 use thalweg_types::Timestamp;
@@ -116,10 +114,7 @@ pub(crate) fn hash(value: &[u8]) -> Digest {
 }
 
 pub(crate) fn hex(hash: &Digest) -> String {
-    hash.as_ref().iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    hex::encode(hash)
 }
 
 #[cfg(test)]

@@ -8,10 +8,9 @@
 //! A key the table does not know and a value outside its range are errors that name key, value, origin and what is allowed; all
 //! problems are reported at once.
 //!
-//! Listeners are parsed in `listeners`, and the encodings of text files in `text`.
+//! Listeners are parsed in `listeners`.
 
 pub mod catalogue;
-pub mod text;
 
 mod advertised;
 mod bucket;

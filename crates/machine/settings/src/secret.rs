@@ -7,8 +7,6 @@ use std::str::FromStr;
 use serde::{Deserialize, Deserializer, de};
 use zeroize::Zeroizing;
 
-use crate::text::{self, ReadError};
-
 /// Enough for a token with many claims.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
 
@@ -71,7 +69,7 @@ impl Secret {
         }
     }
 
-    /// Reads a file in UTF-8 or UTF-16.
+    /// Reads a file in UTF-8, or in UTF-16 with a byte-order mark.
     pub fn from_file(path: &Path) -> Result<Self, SecretError> {
         SecretSource::File(path.to_owned()).read()
     }
@@ -94,10 +92,9 @@ impl Secret {
 impl SecretSource {
     pub fn read(&self) -> Result<Secret, SecretError> {
         let text = match self {
-            Self::File(path) => text::read(path, FILE_BYTES_MAX).map_err(|error| match error {
-                ReadError::NotUtf8 { .. } => "not UTF-8: save the file as UTF-8".to_owned(),
-                error => error.to_string(),
-            }),
+            Self::File(path) => {
+                thalweg_text::read(path, FILE_BYTES_MAX).map_err(|error| error.to_string())
+            }
             // The library's error would repeat the value.
             Self::Variable(name) => match std::env::var_os(name) {
                 Some(value) => value.into_string().map_err(|_| "not UTF-8".to_owned()),
@@ -168,7 +165,8 @@ mod tests {
         for (bytes, cause) in [
             (&b"\r\n"[..], "empty"),
             (b"hunter2\nhunter3", "more than one line"),
-            (b"hunter\x002", "control character"),
+            (b"hunter\x012", "control character"),
+            (b"hunter\x002", "a zero byte"),
             (b"\"hunter2\"\n", "quotes"),
             ("\u{201c}hunter2\u{201d}".as_bytes(), "quotes"),
             (b"hunter\xe42", "UTF-8"),

@@ -383,21 +383,23 @@ fn load_bytes(bytes: &[u8]) -> Result<String, String> {
 #[test]
 fn a_file_means_the_same_however_it_was_saved() {
     let clean = "[standalone]\ndata_dir = \"/srv/müller\"\n";
-    for text in [clean.to_owned(), format!("\u{feff}{}\r\n", clean.replace('\n', " \r\n"))] {
-        let wide =
-            |order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect::<Vec<_>>();
-        for bytes in [wide(u16::to_le_bytes), wide(u16::to_be_bytes), text.clone().into_bytes()] {
-            assert_eq!(load_bytes(&bytes).as_deref(), Ok("/srv/müller"), "{bytes:?}");
-        }
+    let marked = format!("\u{feff}{}\r\n", clean.replace('\n', " \r\n"));
+    let wide =
+        |order: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(order).collect::<Vec<_>>();
+    for bytes in
+        [clean.into(), marked.clone().into(), wide(u16::to_le_bytes), wide(u16::to_be_bytes)]
+    {
+        assert_eq!(load_bytes(&bytes).as_deref(), Ok("/srv/müller"), "{bytes:?}");
     }
+    assert!(load_bytes(&wide(u16::to_le_bytes)[2..]).unwrap_err().contains("line 2: not UTF-8"));
 }
 
 #[test]
-fn a_legacy_code_page_is_refused_with_its_line_unless_it_is_in_a_comment() {
-    let error = load_bytes(b"# f\xfcr\n[standalone]\ndata_dir = \"/srv/m\xfcller\"").unwrap_err();
-    assert!(error.ends_with("not UTF-8, line 3: save the file as UTF-8"), "{error}");
+fn a_legacy_code_page_is_refused_with_its_line() {
+    let error = load_bytes(b"# for\n[standalone]\ndata_dir = \"/srv/m\xfcller\"").unwrap_err();
+    assert!(error.ends_with("line 3: not UTF-8; save the file as UTF-8"), "{error}");
     assert!(load_bytes(b"standalone.data_dir = \"/srv/#\xfc\"").unwrap_err().contains("line 1"));
-    assert_eq!(load_bytes(b"standalone.data_dir = \"/srv\" # f\xfcr").as_deref(), Ok("/srv"));
+    assert!(load_bytes(b"standalone.data_dir = \"/srv\" # f\xfcr").unwrap_err().contains("line 1"));
 }
 
 #[test]

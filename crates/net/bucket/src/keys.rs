@@ -4,9 +4,10 @@
 //! Errors name lines and keys, never values.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::Read as _;
 use std::path::Path;
+
+use csv::{ReaderBuilder, StringRecord, Trim};
+use thalweg_text::ReadError;
 
 use crate::error::OpenError;
 use crate::options::BucketOptions;
@@ -57,18 +58,11 @@ impl<'a> Keys<'a> {
     }
 }
 
-/// The text of a file of keys, without a byte order mark.
 pub(crate) fn read_text(path: &Path) -> Result<String, OpenError> {
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-        .map_err(|error| in_file(path, &format!("cannot be read: {error}")))?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(in_file(path, "is too large for a file of keys"));
-    }
-    let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-    let text = text.ok_or_else(|| in_file(path, "is not UTF-8: save it in that encoding"))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    thalweg_text::read(path, FILE_BYTES_MAX).map_err(|error| match error {
+        ReadError::TooLarge(_) => in_file(path, "is too large for a file of keys"),
+        error => in_file(path, &format!("cannot be read: {error}")),
+    })
 }
 
 pub(crate) fn in_file(path: &Path, problem: &str) -> OpenError {
@@ -80,12 +74,9 @@ fn parse(text: &str) -> Result<Values, String> {
     let lines = (1..).zip(text.lines().map(str::trim));
     let lines: Vec<(usize, &str)> =
         lines.filter(|(_, line)| !line.is_empty() && !line.starts_with(['#', ';'])).collect();
-    if let [(_, names), (_, values)] = lines[..]
-        && names.split(',').any(|name| plain(name) == "accesskeyid")
-    {
-        let values = values.split(',').map(|value| unquoted(value).to_owned());
-        let pairs = names.split(',').map(plain).zip(values);
-        return Ok(pairs.filter(|(_, value)| !value.is_empty()).collect());
+    let table: String = lines.iter().flat_map(|(_, line)| [line, "\n"]).collect();
+    if let Some(values) = b",;\t".iter().find_map(|separator| of_csv(&table, *separator)) {
+        return values;
     }
 
     let mut profiles = BTreeMap::<String, Values>::new();
@@ -115,6 +106,25 @@ fn parse(text: &str) -> Result<Values, String> {
         None if profiles.len() > 1 => Err("has several profiles, but no [default]".to_owned()),
         None => Ok(profiles.into_values().next().unwrap_or_default()),
     }
+}
+
+/// `None` unless a row has the column names of AWS's console. Rows above it are a title.
+fn of_csv(text: &str, separator: u8) -> Option<Result<Values, String>> {
+    let mut format = ReaderBuilder::new();
+    format.delimiter(separator).has_headers(false).flexible(true).trim(Trim::All);
+    let rows = format.from_reader(text.as_bytes()).into_records().flatten();
+    let mut rows = rows.filter(|row| row.iter().any(|cell| !cell.is_empty()));
+    let is_header = |row: &StringRecord| {
+        !row.as_slice().contains('=') && row.iter().any(|name| plain(name) == "accesskeyid")
+    };
+    let names = rows.find(is_header)?;
+    Some(match &Vec::from_iter(rows)[..] {
+        [values] if values.len() == names.len() => {
+            let pairs = names.iter().zip(values).filter(|(_, value)| !value.is_empty());
+            Ok(pairs.map(|(name, value)| (plain(name), unquoted(value).to_owned())).collect())
+        }
+        _ => Err("must have one row below its header, with a cell for each column".to_owned()),
+    })
 }
 
 /// Makes one name of `export AWS_ACCESS_KEY_ID`, `aws_access_key_id` and `Access key ID`.
@@ -153,8 +163,15 @@ mod tests {
             "; ours\n[profile logs]\nregion=x\naws_access_key_id=ID\naws_secret_access_key=s/+=",
             "export AWS_ACCESS_KEY_ID=\"ID\"\nexport AWS_SECRET_ACCESS_KEY='s/+='\n",
             "\u{feff}Access key ID,Secret access key\r\nID,s/+=\r\n",
+            "Keys of logs\n;\n\"Access key ID\";\"Secret access key\"\n\"ID\";\"s/+=\"\n;\n",
+            "Access key ID\tSecret access key\nID\ts/+=",
+            "User name,Password,Access key ID,Secret access key\nann,\"a,b\",ID,s/+=\n,,,\n",
+            "aws_access_key_id\t= ID\naws_secret_access_key\t= s/+=",
         ] {
             assert_eq!(read(text.as_bytes()).as_deref(), Ok("ID s/+="), "{text}");
+            let marked = format!("\u{feff}{}", text.trim_start_matches('\u{feff}'));
+            let wide: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            assert_eq!(read(&wide).as_deref(), Ok("ID s/+="), "{text}");
         }
     }
 
@@ -169,7 +186,15 @@ mod tests {
                 b"aws_access_key_id=ID # ours",
                 "has a blank or a character beyond ASCII in AWS_ACCESS_KEY_ID",
             ),
-            (b"\xff\xfek\0=\0", "is not UTF-8: save it in that encoding"),
+            (b"k=1\n# f\xfcr", "cannot be read: line 2: not UTF-8; save the file as UTF-8"),
+            (
+                b"Password,Access key ID\na,b,ID",
+                "must have one row below its header, with a cell for each column",
+            ),
+            (
+                b"Access key ID\nID\nOTHER",
+                "must have one row below its header, with a cell for each column",
+            ),
             (&[b'#'; 65 << 10], "is too large for a file of keys"),
         ] {
             assert_eq!(read(bytes), Err(expected.to_owned()));

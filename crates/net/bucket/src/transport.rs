@@ -23,9 +23,8 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
     HttpResponse, HttpResponseBody, HttpService,
 };
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
+use thalweg_text::pem;
 
 use crate::error::{Failure, OpenError};
 use crate::options::BucketOptions;
@@ -157,13 +156,16 @@ pub(crate) fn network(options: &BucketOptions, needs_roots: bool) -> Result<Http
     let file = options.variable("SSL_CERT_FILE");
     let file =
         file.as_deref().or_else(|| SYSTEM_ROOTS.into_iter().find(|it| Path::new(it).exists()));
-    let certificates = file.and_then(|file| CertificateDer::pem_file_iter(file).ok());
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates.into_iter().flatten().map_while(Result::ok));
+    let read = file.map(|file| pem::read(Path::new(file)).and_then(|it| pem::certificates(&it)));
+    let (mut roots, mut cause) = (RootCertStore::empty(), String::new());
+    match read.transpose() {
+        Ok(certificates) => _ = roots.add_parsable_certificates(certificates.unwrap_or_default()),
+        Err(error) => cause = format!(" ({error})"),
+    }
     if needs_roots && roots.is_empty() {
         let place = file.unwrap_or("this system");
         return Err(invalid(format!(
-            "{place} has no trusted CAs: name a PEM file of them in SSL_CERT_FILE"
+            "{place} has no trusted CAs: name a PEM file of them in SSL_CERT_FILE{cause}"
         )));
     }
     #[expect(deprecated, reason = "ring has no post-quantum key exchange, but needs no CMake")]

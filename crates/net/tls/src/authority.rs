@@ -10,11 +10,12 @@ use rcgen::{
     PKCS_ECDSA_P256_SHA256,
 };
 use rustls::pki_types::CertificateDer;
+use thalweg_text::pem;
 use time::OffsetDateTime;
 use x509_parser::asn1_rs::Tag;
 use x509_parser::extensions::ParsedExtension;
 
-use crate::pem::{self, FileError, FileProblem, Pem};
+use crate::pem::{FileError, FileProblem, Pem};
 
 /// A root with its key.
 pub struct Authority {

@@ -93,11 +93,8 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     if let (Some(keyword), Some(text)) = (keyword, text(attribute)) {
         return Some(format!("{keyword}={}", escaped(&text)));
     }
-    let mut written = format!("{}=#", keyword.unwrap_or(&id));
-    for byte in attribute.attr_value().to_der_vec().ok()? {
-        let _ = write!(written, "{byte:02x}");
-    }
-    Some(written)
+    let value = hex::encode(attribute.attr_value().to_der_vec().ok()?);
+    Some(format!("{}=#{value}", keyword.unwrap_or(&id)))
 }
 
 fn text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {

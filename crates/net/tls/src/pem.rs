@@ -1,28 +1,16 @@
-//! PEM files as people save them, and what can be wrong with one.
-//!
-//! PEM is ASCII, so every other byte and every zero is dropped. That reads UTF-8, UTF-16 and code pages alike, with or without a
-//! byte-order mark. Line ends, blanks and text between the sections do not matter.
+//! A PEM file with its path, and what can be wrong with one.
 
-use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
+use thalweg_text::pem;
 
 use crate::certificate::Summary;
 use crate::{IssueError, MAKE_VERSION_3, Role};
-
-/// A system's bundle of all public CAs has about 250 KiB.
-const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
-
-const BEGIN: &str = "-----BEGIN ";
-const DASHES: &str = "-----";
-const LINE_CHARS: usize = 64;
 
 /// The text of one file. It may hold a key, so it has no `Debug`.
 #[derive(Clone, PartialEq, Eq)]
@@ -42,29 +30,10 @@ pub struct FileError {
 /// Why a file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum FileProblem {
-    #[error("cannot read the file: {0}")]
-    Unreadable(io::Error),
+    #[error(transparent)]
+    Pem(pem::Error),
     #[error("expected the path of a file, but got its content")]
     ContentAsPath,
-    #[error("the file is larger than {FILE_BYTES_MAX} bytes")]
-    TooLarge,
-    #[error("the file is empty")]
-    Empty,
-    #[error(
-        "the file is not PEM: it has no BEGIN line; convert DER, PKCS #12 and JKS files with openssl \
-         or keytool"
-    )]
-    NotPem,
-    #[error("a PEM section has no END line; the file may be cut off")]
-    Unfinished,
-    #[error("a PEM section is not valid base64")]
-    NotBase64,
-    #[error("the file has no certificate")]
-    NoCertificate,
-    #[error("the file has no private key")]
-    NoKey,
-    #[error("the private key is encrypted; decrypt it with `openssl pkey`")]
-    EncryptedKey,
     #[error(
         "the private key is damaged or of an unsupported kind; use RSA of 2048 to 4096 bits, ECDSA \
          P-256 or P-384, or Ed25519"
@@ -103,19 +72,15 @@ pub enum FileProblem {
 
 impl Pem {
     pub(crate) fn read(path: &Path) -> Result<Self, FileError> {
-        if path.to_string_lossy().contains(BEGIN) {
+        if path.to_string_lossy().contains(pem::BEGIN) {
             return Err(FileError { path: "(hidden)".into(), problem: FileProblem::ContentAsPath });
         }
-        let failed = |problem| FileError { path: path.to_owned(), problem };
-        let mut bytes = Vec::new();
-        File::open(path)
-            .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-            .map_err(|error| failed(FileProblem::Unreadable(error)))?;
-        if bytes.len() as u64 > FILE_BYTES_MAX {
-            return Err(failed(FileProblem::TooLarge));
+        match pem::read(path) {
+            Ok(text) => Ok(Self { path: path.to_owned(), text }),
+            Err(error) => {
+                Err(FileError { path: path.to_owned(), problem: FileProblem::Pem(error) })
+            }
         }
-        let ascii = bytes.into_iter().filter(|byte| byte.is_ascii() && *byte != 0);
-        Ok(Self { path: path.to_owned(), text: ascii.map(char::from).collect() })
     }
 
     /// This file's certificates with the key in `key`, and a summary of the first certificate. The chain must be valid at `now`, and its
@@ -171,51 +136,14 @@ impl Pem {
     }
 
     pub(crate) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, FileError> {
-        let sections = self.sections()?.into_iter().filter(|(label, _)| *label == "CERTIFICATE");
-        let chain = sections.map(|(_, body)| self.decode(body).map(CertificateDer::from));
-        let chain = chain.collect::<Result<Vec<_>, _>>()?;
-        if chain.is_empty() { Err(self.error(FileProblem::NoCertificate)) } else { Ok(chain) }
+        pem::certificates(&self.text).map_err(|error| self.error(FileProblem::Pem(error)))
     }
 
     pub(crate) fn key(&self) -> Result<PrivateKeyDer<'static>, FileError> {
-        let key = self.sections()?.into_iter().find(|(label, _)| label.ends_with("PRIVATE KEY"));
-        let (label, body) = key.ok_or_else(|| self.error(FileProblem::NoKey))?;
-        if label.starts_with("ENCRYPTED") || body.contains("Proc-Type:") {
-            return Err(self.error(FileProblem::EncryptedKey));
-        }
-        PrivateKeyDer::try_from(self.decode(body)?)
-            .map_err(|_| self.error(FileProblem::UnsupportedKey))
-    }
-
-    /// The label and the undecoded body of each section.
-    fn sections(&self) -> Result<Vec<(&str, &str)>, FileError> {
-        if self.text.trim().is_empty() {
-            return Err(self.error(FileProblem::Empty));
-        }
-        if !self.text.contains(BEGIN) {
-            return Err(self.error(FileProblem::NotPem));
-        }
-        let sections = self.text.split(BEGIN).skip(1).map(|section| {
-            let (label, rest) = section.split_once(DASHES)?;
-            Some((label, rest.split_once("-----END ")?.0))
-        });
-        sections.collect::<Option<_>>().ok_or_else(|| self.error(FileProblem::Unfinished))
-    }
-
-    fn decode(&self, body: &str) -> Result<Vec<u8>, FileError> {
-        // Text that was copied from JSON has its line ends as escapes.
-        let mut body = body.replace("\\r", "").replace("\\n", "");
-        body.retain(|character| !character.is_ascii_whitespace());
-        STANDARD.decode(body).map_err(|_| self.error(FileProblem::NotBase64))
+        pem::key(&self.text).map_err(|error| self.error(FileProblem::Pem(error)))
     }
 
     pub(crate) fn error(&self, problem: FileProblem) -> FileError {
         FileError { path: self.path.clone(), problem }
     }
-}
-
-/// One PEM section.
-pub(crate) fn encode(label: &str, der: &[u8]) -> String {
-    let lines = der.chunks(LINE_CHARS / 4 * 3).map(|line| STANDARD.encode(line) + "\n");
-    format!("{BEGIN}{label}{DASHES}\n{}-----END {label}{DASHES}\n", lines.collect::<String>())
 }

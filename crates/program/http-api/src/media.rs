@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use http::{HeaderMap, header};
-use thalweg_settings::text::Wide;
+use thalweg_text::{Encoding, UTF_8};
 
 use crate::problem::Problem;
 
@@ -58,37 +58,29 @@ impl ContentType {
         Self { media_type, charset: charset.map(|name| name.trim_matches('"').to_owned()) }
     }
 
-    /// The body as text, without a byte-order mark. UTF-16 is recognised by its bytes, because programs that send a file do not declare it.
+    /// The body as text, in the encoding of its byte-order mark or else of its `charset`.
     pub(crate) fn decode<'a>(&self, body: &'a [u8]) -> Result<Cow<'a, str>, Problem> {
         if body.starts_with(&[0x1f, 0x8b]) {
             return Err(Problem::media("the body is compressed; send Content-Encoding: gzip"));
         }
-        let wide = Wide::of(body).or(match self.charset.as_deref() {
-            Some("utf-16le") => Some(Wide::Utf16Le),
-            Some("utf-16be" | "utf-16") => Some(Wide::Utf16Be),
-            _ => None,
-        });
-        if let Some(wide) = wide {
-            let problem = || Problem::media(format!("cannot decode {wide}; send UTF-8"));
-            let text = wide.decode(body).ok_or_else(problem)?;
-            return Ok(text.trim_start_matches('\u{feff}').to_owned().into());
-        }
-        match (self.charset.as_deref(), str::from_utf8(body)) {
-            (_, Ok(text)) if text.starts_with('\u{feff}') => {
-                Ok(text['\u{feff}'.len_utf8()..].into())
-            }
-            (None | Some("utf-8" | "utf8" | "us-ascii"), Ok(text)) => Ok(text.into()),
-            (None | Some("utf-8" | "utf8" | "us-ascii"), Err(error)) => {
-                let before = &body[..error.valid_up_to()];
-                let line = before.split(|byte| *byte == b'\n').count();
-                Err(Problem::input(format!("line {line}: not UTF-8")))
-            }
-            (Some("iso-8859-1" | "latin1"), _) => {
-                Ok(body.iter().copied().map(char::from).collect())
-            }
-            (Some(other), _) => {
-                Err(Problem::media(format!("charset {other:.40} is not supported; send UTF-8")))
-            }
+        thalweg_text::decode(body, self.encoding()?).map_err(|malformed| {
+            Problem::input(format!("{malformed}; send UTF-8, or name the charset"))
+        })
+    }
+
+    /// Whether neither a byte-order mark nor the `charset` names another encoding.
+    pub(crate) fn is_utf8(&self, body: &[u8]) -> bool {
+        let marked = Encoding::for_bom(body).map(|(encoding, _)| encoding);
+        marked.or_else(|| self.encoding().ok()) == Some(UTF_8)
+    }
+
+    fn encoding(&self) -> Result<&'static Encoding, Problem> {
+        match self.charset.as_deref() {
+            // The library takes ASCII for Windows-1252, which would garble UTF-8 under that name.
+            None | Some("us-ascii" | "ascii") => Ok(UTF_8),
+            Some(name) => Encoding::for_label_no_replacement(name.as_bytes()).ok_or_else(|| {
+                Problem::media(format!("charset {name:.40} is not supported; send UTF-8"))
+            }),
         }
     }
 }

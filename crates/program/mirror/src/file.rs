@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use thalweg_mirror_core::{Patterns, Selection};
 use thalweg_notation::units::byte_rate;
-use thalweg_settings::text;
 
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
@@ -82,7 +81,7 @@ pub struct Registry {
 
 impl MirrorFile {
     pub fn read(path: &Path) -> Result<Self, String> {
-        let text = text::read(path, FILE_BYTES_MAX).map_err(|error| error.to_string());
+        let text = thalweg_text::read(path, FILE_BYTES_MAX).map_err(|error| error.to_string());
         let file = text.and_then(|text| Self::parse(&text));
         let file = file.map_err(|why| format!("{}: {why}", path.display()))?;
         Ok(Self { folder: path.parent().unwrap_or(path).to_owned(), ..file })

@@ -3,21 +3,17 @@
 //! Each key is used, listed as ignored, or refused. Any value may be a secret, so messages quote only the paths of files.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::Read as _;
 use std::path::Path;
 
-use thalweg_settings::text::{self, ReadError};
+use thalweg_text::pem::FILE_BYTES_MAX;
+use thalweg_text::{Encoding, ReadError, WINDOWS_1252};
 
-mod der;
-mod encryption;
+mod jks;
+mod pkcs12;
 mod stores;
 mod syntax;
 #[cfg(test)]
 mod tests;
-
-/// Ten times the size of a system's CA bundle.
-const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 const LOGINS: &str =
     "a mirror logs in with PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or a client certificate";
@@ -52,13 +48,13 @@ pub fn read(path: &Path) -> Result<Properties, String> {
 }
 
 fn translate(path: &Path) -> Result<Properties, String> {
-    let text = match text::read(path, FILE_BYTES_MAX) {
-        // Java's own encoding is Latin-1. It does no harm in comments, and `take` refuses it in values.
-        Ok(text) | Err(ReadError::NotUtf8 { lossy: text, .. }) => text,
-        Err(error) => return Err(error.to_string()),
-    };
+    let bytes = thalweg_text::read_bytes(path, FILE_BYTES_MAX).map_err(|it| it.to_string())?;
+    // Java reads Latin-1, whose printable characters are the same in Windows-1252.
+    let text = thalweg_text::decode(&bytes, WINDOWS_1252)
+        .map_err(|malformed| ReadError::Malformed(malformed).to_string())?;
+    let unused = syntax::entries(&text, Encoding::for_bom(&bytes).is_some())?;
     let folder = path.parent().unwrap_or(path);
-    let mut file = Translation { folder, unused: syntax::entries(&text)?, settings: Vec::new() };
+    let mut file = Translation { folder, unused, settings: Vec::new() };
     let key_count = file.unused.len();
     file.refuse(&["config.providers"], PROVIDERS)?;
     let bootstrap = file.take_either(&["bootstrap.servers", "metadata.broker.list"])?;
@@ -195,10 +191,9 @@ impl Translation<'_> {
             return Err(format!("{key} takes a path, not PEM"));
         }
         let path = self.folder.join(value.trim_matches(['"', '\'']));
-        let (source, mut bytes) = (format!("{key} ({})", path.display()), Vec::new());
-        match File::open(path).and_then(|it| it.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)) {
-            Ok(size) if size as u64 <= FILE_BYTES_MAX => Ok(Some(Content { source, bytes })),
-            Ok(_) => Err(format!("{source} is larger than {FILE_BYTES_MAX} bytes")),
+        let source = format!("{key} ({})", path.display());
+        match thalweg_text::read_bytes(&path, FILE_BYTES_MAX) {
+            Ok(bytes) => Ok(Some(Content { source, bytes })),
             Err(error) => Err(format!("cannot read {source}: {error}")),
         }
     }
@@ -206,9 +201,7 @@ impl Translation<'_> {
     /// An empty value counts as none.
     fn take(&mut self, key: &str) -> Result<Option<String>, String> {
         let value = self.unused.remove(key).unwrap_or_default();
-        if value.contains(char::REPLACEMENT_CHARACTER) {
-            Err(format!("{key} is not UTF-8: save the file as UTF-8"))
-        } else if ["${file:", "${env:", "${directory:"].iter().any(|it| value.contains(it)) {
+        if ["${file:", "${env:", "${directory:"].iter().any(|it| value.contains(it)) {
             Err(format!("{key}: {PROVIDERS}"))
         } else {
             Ok(Some(value).filter(|it| !it.is_empty()))

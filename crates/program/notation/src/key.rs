@@ -14,14 +14,11 @@ impl FromStr for Key {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let Some(hex) = text.strip_prefix("hex:") else {
+        let Some(digits) = text.strip_prefix("hex:") else {
             return Ok(Self { bytes: text.into(), is_text: true });
         };
-        let digits: Option<Vec<_>> =
-            hex.chars().filter(|it| !it.is_whitespace()).map(|it| it.to_digit(16)).collect();
-        let digits = digits.filter(|digits| digits.len().is_multiple_of(2));
-        let digits = digits.ok_or("hex: must be followed by pairs of hexadecimal digits")?;
-        let bytes = digits.chunks(2).map(|pair| (pair[0] * 16 + pair[1]) as u8).collect();
+        let bytes = hex::decode(digits.replace(char::is_whitespace, ""))
+            .map_err(|_| "hex: must be followed by pairs of hexadecimal digits")?;
         Ok(Self { bytes, is_text: false })
     }
 }

@@ -162,6 +162,7 @@ fn forbids(never: &Never, graph: &Graph, target: &str) -> bool {
     match never {
         Never::Anything => true,
         Never::AnyWorkspaceCrate => floor.is_some(),
+        Never::AnyWorkspaceCrateBut(name) => floor.is_some() && short(target) != *name,
         Never::Any(forbidden) => floor == Some(*forbidden),
         Never::AnyAbove(highest) => floor > Some(*highest),
         Never::AnyCoreBut(core) => floor == Some(Floor::Cores) && short(target) != *core,

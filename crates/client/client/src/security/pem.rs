@@ -1,18 +1,13 @@
-//! Certificates and keys in PEM, from a file or from a setting, as people save and paste them.
+//! Certificates and keys in PEM, from a file or from a setting.
 
-use std::fs::File;
-use std::io::Read as _;
+use std::path::Path;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use thalweg_text::pem;
 use zeroize::Zeroizing;
 
 use crate::Error;
 use crate::settings::{Secret, invalid};
-
-/// Ten times the size of a system's CA bundle.
-const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 pub(super) struct Pem {
     /// For messages: the setting, with its path if it has one.
@@ -36,70 +31,36 @@ impl Pem {
                 Err(invalid(format!("{name}.location takes a path: set {name}.pem instead")))
             }
             (Some(path), None) => Self::read(&format!("{name}.location"), path).map(Some),
-            (None, Some(text)) => {
-                Ok(Some(Self::new(format!("{name}.pem"), text.expose().as_bytes())))
-            }
+            (None, Some(text)) => Ok(Some(Self {
+                source: format!("{name}.pem"),
+                text: text.expose().to_owned().into(),
+            })),
         }
     }
 
     pub(super) fn read(name: &str, path: &str) -> Result<Self, Error> {
         let path = path.trim_matches(['"', '\'']);
         let source = format!("{name} ({path})");
-        let mut bytes = Zeroizing::new(Vec::new());
-        File::open(path)
-            .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-            .map_err(|error| invalid(format!("cannot read {source}")).caused_by(error))?;
-        if bytes.len() as u64 > FILE_BYTES_MAX {
-            return Err(invalid(format!("{source} is larger than {FILE_BYTES_MAX} bytes")));
+        match pem::read(Path::new(path)) {
+            Ok(text) => Ok(Self { source, text: text.into() }),
+            Err(pem::Error::Unreadable(error)) => {
+                Err(invalid(format!("cannot read {source}")).caused_by(error))
+            }
+            Err(error) => Err(invalid(format!("{source} cannot be used: {error}"))),
         }
-        Ok(Self::new(source, &bytes))
-    }
-
-    /// PEM is ASCII, so dropping all other bytes undoes byte-order marks and UTF-16. A `\n` is left by pasting from JSON.
-    fn new(source: String, bytes: &[u8]) -> Self {
-        let ascii = bytes.iter().filter(|byte| (1..0x80).contains(*byte));
-        let ascii = Zeroizing::new(ascii.map(|byte| char::from(*byte)).collect::<String>());
-        let lines = Zeroizing::new(ascii.replace("\\r", ""));
-        Self { source, text: Zeroizing::new(lines.replace("\\n", "\n")) }
     }
 
     pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, Error> {
-        let blocks = self.blocks().filter(|(label, _)| *label == "CERTIFICATE");
-        let certificates = blocks.map(|(_, body)| self.decode(body).map(CertificateDer::from));
-        let certificates = certificates.collect::<Result<Vec<_>, _>>()?;
-        if certificates.is_empty() {
-            return Err(self.problem("has no PEM certificate; convert DER, PKCS#12 or JKS to PEM"));
-        }
-        Ok(certificates)
+        pem::certificates(&self.text)
+            .map_err(|error| self.problem(format!("cannot be used: {error}")))
     }
 
     pub(super) fn key(&self) -> Result<PrivateKeyDer<'static>, Error> {
-        let Some((label, body)) = self.blocks().find(|(label, _)| label.ends_with("PRIVATE KEY"))
-        else {
-            return Err(self.problem("has no PEM private key"));
-        };
-        if label.starts_with("ENCRYPTED") || body.contains("Proc-Type") {
-            return Err(self.problem("has an encrypted key: decrypt it with `openssl pkey`"));
-        }
-        PrivateKeyDer::try_from(self.decode(body)?)
-            .map_err(|_| self.problem("has a key that is not PKCS#8, PKCS#1 or SEC1"))
+        pem::key(&self.text).map_err(|error| self.problem(format!("cannot be used: {error}")))
     }
 
     pub(super) fn problem(&self, what: impl std::fmt::Display) -> Error {
         invalid(format!("{} {what}", self.source))
-    }
-
-    /// The label and the body of each block. A block without an end has an invalid body.
-    fn blocks(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.text.split("-----BEGIN ").skip(1).filter_map(|block| {
-            let (label, rest) = block.split_once("-----")?;
-            Some((label, rest.split_once("-----END").map_or("-", |(body, _)| body)))
-        })
-    }
-
-    fn decode(&self, body: &str) -> Result<Vec<u8>, Error> {
-        let digits = Zeroizing::new(body.split_whitespace().collect::<String>());
-        STANDARD.decode(&*digits).map_err(|_| self.problem("has a damaged or incomplete PEM block"))
     }
 }
 
@@ -109,8 +70,14 @@ mod tests {
 
     const TEXT: &str = "-----BEGIN CERTIFICATE-----\nAQID\nBA==\n-----END CERTIFICATE-----\n";
 
+    fn read(bytes: impl AsRef<[u8]>) -> Result<Pem, Error> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, bytes).unwrap();
+        Pem::read("it", file.path().to_str().unwrap())
+    }
+
     fn pem(bytes: impl AsRef<[u8]>) -> Pem {
-        Pem::new("it".into(), bytes.as_ref())
+        read(bytes).unwrap()
     }
 
     #[test]
@@ -133,8 +100,8 @@ mod tests {
     fn unusable_content_is_named() {
         let encrypted = TEXT.replace("CERTIFICATE", "ENCRYPTED PRIVATE KEY");
         assert!(pem(encrypted).key().unwrap_err().message().contains("encrypted"));
-        assert!(pem(TEXT).key().unwrap_err().message().contains("no PEM private key"));
-        assert!(pem(&TEXT[..33]).certificates().unwrap_err().message().contains("incomplete"));
-        assert!(pem([0x30, 0x82]).certificates().unwrap_err().message().contains("convert DER"));
+        assert!(pem(TEXT).key().unwrap_err().message().contains("no private key"));
+        assert!(pem(&TEXT[..33]).certificates().unwrap_err().message().contains("cut off"));
+        assert!(read([0x30, 0x82]).err().unwrap().message().contains("convert DER"));
     }
 }

@@ -104,7 +104,7 @@ impl<'de> Visitor<'de> for Json<'_> {
     }
 
     fn visit_bytes<E: Error>(self, value: &[u8]) -> Result<(), E> {
-        self.plain(value.iter().map(|byte| format!("{byte:02x}")).collect::<String>())
+        self.plain(hex::encode(value))
     }
 
     /// An extension, such as a timestamp: its type and its bytes.

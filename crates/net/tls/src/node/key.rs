@@ -6,10 +6,11 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
+use thalweg_text::pem;
 
 use super::NodeFiles;
 use crate::authority::signing_key;
-use crate::pem::{self, FileError, FileProblem, Pem};
+use crate::pem::{FileError, FileProblem, Pem};
 
 /// The kept key, or a new one. A damaged file is an error: the cluster would not know a replacement.
 pub(super) fn obtain(files: &NodeFiles) -> Result<KeyPair, FileError> {

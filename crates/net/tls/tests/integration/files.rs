@@ -12,11 +12,11 @@ fn a_file_means_the_same_however_it_was_saved() {
         |text| format!("\u{feff}{text}").into(),
         |text| text.replace('\n', "\r\n").into(),
         |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        |text| text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_be_bytes).collect(),
         |text| text.replace('\n', " \t\n\n  \u{a0}").into(),
         |text| text.trim_end().replace('\n', " ").into(),
         |text| format!("{text:?}").into(),
-        |text| [b"Bag Attributes\n  friendlyName: M\xfcller\n", text.as_bytes()].concat(),
+        |text| format!("Bag Attributes\n  friendlyName: Müller\n{text}").into(),
     ];
     for (number, save) in ways.into_iter().enumerate() {
         folder.write("server.pem", save(&pair.certificate));
@@ -52,6 +52,21 @@ fn an_unusable_file_is_named_with_the_cause_and_without_its_content() {
         let error = folder.load(true).unwrap_err();
         assert!(error.path == path && error.to_string().contains(cause), "{cause}: {error}");
         assert!(!format!("{error} {error:?}").contains(&secret[..16]), "{cause}");
+    }
+
+    let unmarked: Vec<u8> = key.encode_utf16().flat_map(u16::to_be_bytes).collect();
+    for (content, cause) in [
+        (unmarked, "server.key: line 1: a zero byte"),
+        (
+            [b"Bag Attributes\n  friendlyName: M\xfcller\n", key.as_bytes()].concat(),
+            "line 2: not UTF-8",
+        ),
+        (vec![0x30, 0x82, 0x01], "convert DER"),
+    ] {
+        folder.install(&pair);
+        folder.write("server.key", content);
+        let error = folder.load(false).unwrap_err().to_string();
+        assert!(error.contains(cause), "{cause}: {error}");
     }
 
     let pasted =

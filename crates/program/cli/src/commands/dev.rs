@@ -16,8 +16,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use thalweg_node::{Node, process};
-use thalweg_settings::text::{self, ReadError, Wide};
 use thalweg_settings::{Loaded, Service, Source};
+use thalweg_text::{Malformed, ReadError};
 use tokio::runtime;
 
 use self::addresses::Addresses;
@@ -143,13 +143,10 @@ async fn wait_for_config(file: &Path) -> Result<(), Failure> {
             .is_some_and(|line| line.trim().eq_ignore_ascii_case(CONFIG_END))
     };
     loop {
-        match text::read(file, CONFIG_BYTES_MAX) {
-            Ok(text) | Err(ReadError::NotUtf8 { lossy: text, .. }) if is_whole(&text) => {
-                return Ok(());
-            }
+        match thalweg_text::read(file, CONFIG_BYTES_MAX) {
+            Ok(text) if is_whole(&text) => return Ok(()),
             // A part of a file may end within a character.
-            Ok(_)
-            | Err(ReadError::NotUtf8 { .. } | ReadError::Wide(Wide::Utf16Le | Wide::Utf16Be)) => {}
+            Ok(_) | Err(ReadError::Malformed(Malformed::Bytes { is_at_end: true, .. })) => {}
             Err(ReadError::Io(error)) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(Failure::Usage(format!("{}: {error}", file.display()))),
         }

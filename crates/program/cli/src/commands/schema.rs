@@ -278,7 +278,7 @@ fn read(Candidate { file, format, references, .. }: &Candidate) -> Result<proto:
     };
     let path = if file == Path::new("-") { Path::new("/dev/stdin") } else { file };
     // In UTF-16 the largest schema has twice its size.
-    let text = thalweg_settings::text::read(path, 2 * SCHEMA_BYTES_MAX as u64 + 2);
+    let text = thalweg_text::read(path, 2 * SCHEMA_BYTES_MAX as u64 + 2);
     Ok(proto::Schema {
         format: format.name().to_owned(),
         text: text.map_err(|error| in_file(&error.to_string()))?,

@@ -25,6 +25,8 @@ const RECORD_SEPARATOR: u8 = 0x1e;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
+const NOT_TEXT: &str = "the body is not text in UTF-8, and its lines are stored byte for byte; to convert them, name the charset";
+
 pub(super) const SHAPES: [(&str, Shape); 4] = [
     ("record", Shape::Record),
     ("value", Shape::Value),
@@ -85,7 +87,7 @@ impl Input {
         let whole = || vec![self.with_value(body.clone())];
         match (self.shape, is_lines || media_type == media::JSON) {
             (Some(Shape::Whole), _) => Ok((whole(), None)),
-            (Some(Shape::Lines), _) => Ok((self.of_lines(body)?, None)),
+            (Some(Shape::Lines), _) => self.of_lines(body),
             (Some(Shape::Record), false) => Err(Problem::media(
                 "as=record needs Content-Type: application/json or application/x-ndjson",
             )),
@@ -99,16 +101,20 @@ impl Input {
         }
     }
 
-    fn of_lines(&self, body: &Bytes) -> Result<Vec<Record>, Problem> {
-        let text = match self.content_type.decode(body) {
-            Ok(text) => Some(text),
+    fn of_lines(&self, body: &Bytes) -> Result<Read, Problem> {
+        let (text, doubt) = match self.content_type.decode(body) {
+            Ok(text) => (Some(text), None),
             // A shipper would lose its whole batch for one line of a log that is not UTF-8.
-            Err(problem) if problem.status == StatusCode::BAD_REQUEST => None,
+            Err(problem)
+                if problem.status == StatusCode::BAD_REQUEST && self.content_type.is_utf8(body) =>
+            {
+                (None, Some(NOT_TEXT.to_owned()))
+            }
             Err(problem) => return Err(problem),
         };
         let lines = lines(text.as_ref().map_or(&body[..], |text| text.as_bytes()), b'\n');
-        let lines = self.counted(lines.map(|(_, line)| line))?;
-        Ok(lines.into_iter().map(|line| self.with_value(kept(line.into(), body))).collect())
+        let lines = self.counted(lines.map(|(_, line)| line))?.into_iter();
+        Ok((lines.map(|line| self.with_value(kept(line.into(), body))).collect(), doubt))
     }
 
     fn of_json(&self, is_lines: bool, text: &str, body: &Bytes) -> Result<Read, Problem> {

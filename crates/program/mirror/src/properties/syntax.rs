@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
-/// Only librdkafka has these keys, and in its files a backslash is an ordinary character.
+use thalweg_text::WINDOWS_1252;
+
+/// Only librdkafka has these keys, and in its files a backslash is an ordinary character and text is UTF-8.
 const LITERAL_KEYS: [&str; 2] = ["sasl.username", "sasl.password"];
 
-/// Every key with its last value. Kafka trims values, so this does too.
-pub(super) fn entries(text: &str) -> Result<BTreeMap<String, String>, String> {
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+/// Every key with its last value. Kafka trims values, so this does too. A file without a byte-order mark was decoded as Java does it.
+pub(super) fn entries(text: &str, is_marked: bool) -> Result<BTreeMap<String, String>, String> {
+    let text = text.replace("\r\n", "\n");
     let mut lines = (1..).zip(text.split(['\n', '\r']).map(str::trim_start));
     let mut entries = BTreeMap::new();
     while let Some((number, first)) = lines.next() {
@@ -23,7 +25,14 @@ pub(super) fn entries(text: &str) -> Result<BTreeMap<String, String>, String> {
         }
         let (key, value) = split(&line);
         let has_value = key.len() < line.trim_end().len();
-        let value = if is_literal { Some(value.to_owned()) } else { unescaped(value) };
+        let value = match (is_literal, is_marked) {
+            (false, _) => unescaped(value),
+            (true, true) => Some(value.to_owned()),
+            (true, false) => Some(
+                String::from_utf8(WINDOWS_1252.encode(value).0.into())
+                    .map_err(|_| format!("line {number}: {key} is not UTF-8"))?,
+            ),
+        };
         let (key, value) = unescaped(key).zip(value).ok_or_else(|| {
             format!("line {number} has a malformed \\u escape: write a backslash as \\\\")
         })?;

@@ -28,6 +28,7 @@ const RECIPES: &str = r#"
     copy trusting.p12 both.p12
     old=-Dkeystore.pkcs12.legacy copy trusting.p12 both.old
     for cipher in aes128 des3; do openssl pkcs8 -topk8 -in own.key -v2 $cipher -passout pass:hunter3 | cat - chain.pem > own.$cipher; done
+    openssl pkcs8 -topk8 -in own.key -v1 PBE-SHA1-3DES -passout pass:hunter3 | cat - chain.pem > own.pbe
     cat own.key other.key own.pem > two.pem"#;
 
 struct Folder(TempDir);
@@ -121,6 +122,21 @@ fn a_librdkafka_password_has_no_escapes() {
 }
 
 #[test]
+fn a_java_value_is_latin_1_and_a_librdkafka_value_is_utf_8_unless_there_is_a_mark() {
+    let jaas = "sasl.jaas.config=a.PlainLoginModule required username=a password='voilà';";
+    let (java, librdkafka) = (format!("{SASL}{jaas}"), format!("{SASL}sasl.password=voilà"));
+    for bytes in [
+        java.chars().map(|it| it as u8).collect(),
+        format!("\u{feff}{java}").into_bytes(),
+        format!("\u{feff}{librdkafka}").into_bytes(),
+        librdkafka.into_bytes(),
+    ] {
+        let settings = BTreeMap::from_iter(Folder::new().read(bytes).unwrap().settings);
+        assert_eq!(settings["sasl.password"], "voilà");
+    }
+}
+
+#[test]
 fn keys_that_the_protocol_does_not_need_are_ignored() {
     let text = "metadata.broker.list=a:1\nsasl.mechanism=GSSAPI\nssl.ca.location=missing";
     let found = Folder::new().read(text).unwrap();
@@ -183,7 +199,7 @@ fn every_kind_of_store_gives_the_same_pem() {
     for name in ["own.p12", "own.plain", "both.p12", "both.old"] {
         folder.assert_identity(&store("key", name, "hunter2"));
     }
-    for name in ["both.jks", "own.aes128", "own.des3"] {
+    for name in ["both.jks", "own.aes128", "own.des3", "own.pbe"] {
         let lines = store("key", name, "hunter2");
         folder.assert_identity(&format!("{lines}ssl.key.password=hunter3"));
         folder.assert_refused(format!("{SASL}{lines}"), "ssl.key.password is wrong");
@@ -197,6 +213,10 @@ fn every_kind_of_store_gives_the_same_pem() {
     folder.assert_trusts("ssl.truststore.location=both.jks", &["own.pem", "other.pem"]);
     folder.assert_trusts("ssl.truststore.location=other.p12", &["other.pem"]);
     folder.assert_trusts("ssl.ca.location=ca.pem", &["ca.pem"]);
+    let marked = format!("\u{feff}{}", folder.text("chain.pem").replace('\n', "\r\n"));
+    let wide: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    fs::write(folder.0.path().join("wide.pem"), wide).unwrap();
+    folder.assert_trusts("ssl.ca.location=wide.pem", &["own.pem", "ca.pem"]);
     folder.assert_identity("ssl.certificate.location=chain.pem\nssl.key.location=own.key");
     folder.assert_refused(format!("{SASL}ssl.truststore.location=both.p12"), "its password");
     folder.assert_refused(format!("{SASL}ssl.keystore.location=two.pem"), "2 private keys");

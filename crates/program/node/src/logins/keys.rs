@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use thalweg_auth::token::Keys;
 use thalweg_oidc::Https;
-use thalweg_settings::{KeysLocation, text};
+use thalweg_settings::KeysLocation;
 
 /// Sets with a certificate chain for each key have some tens of kilobytes.
 const SET_BYTES_MAX: u64 = 1 << 20;
@@ -42,5 +42,5 @@ impl KeySource {
 }
 
 fn read_file(path: &Path) -> Result<String, String> {
-    text::read(path, SET_BYTES_MAX).map_err(|error| error.to_string())
+    thalweg_text::read(path, SET_BYTES_MAX).map_err(|error| error.to_string())
 }

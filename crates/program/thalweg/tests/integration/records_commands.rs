@@ -48,15 +48,16 @@ fn utf16(text: &str) -> Vec<u8> {
 fn a_file_from_windows_gives_the_same_records_or_names_its_encoding() {
     let Some(shell) = Shell::start() else { return };
     let windows = "\u{feff}anna:1\r\nben:2\r\n";
-    for wide in [utf16(windows), utf16("anna:1\n")] {
-        assert!(shell.run("produce t", &wide).expect_failure().contains("is UTF-16LE"));
-    }
+    assert!(shell.run("produce t", &utf16(windows)).expect_failure().contains("is UTF-16LE"));
+    let unmarked = utf16("anna:1\n");
+    assert!(shell.run("produce t --input csv", &unmarked).expect_failure().contains("zero byte"));
     shell.run("produce t --key-separator :", windows.as_bytes()).expect_success();
     assert_eq!(shell.ok("consume t --from -10 --key-separator ="), "anna=1\nben=2\n");
     shell.run("produce t --input raw", windows.as_bytes()).expect_success();
     assert_eq!(shell.ok("consume t --from -2"), windows);
     assert!(shell.run("produce t", b"a\nm\xfcller\n").stderr.contains("line 2 is not UTF-8"));
     assert!(shell.run("produce t", b"a\r\n\r\n").stderr.contains("line 2 is blank"));
+    assert!(shell.run("produce t", &unmarked).stderr.contains("zero byte and is sent unchanged"));
 
     let plan = r#"{"partitions": [{"topic": "t", "partition": 0, "replicas": [1]}]}"#;
     let read = |bytes: &[u8]| shell.run("cluster reassign --dry-run --file /dev/stdin", bytes);
@@ -64,7 +65,7 @@ fn a_file_from_windows_gives_the_same_records_or_names_its_encoding() {
     for saved in [utf16(&marked), marked.into_bytes()] {
         assert_eq!(read(&saved).expect_success(), read(plan.as_bytes()).expect_success());
     }
-    assert!(read(b"{\n\xfc").expect_failure().contains("not UTF-8, line 2"));
+    assert!(read(b"{\n\xfc").expect_failure().contains("line 2: not UTF-8"));
 }
 
 #[test]

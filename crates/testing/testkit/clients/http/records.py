@@ -43,12 +43,15 @@ class Writing(Case):
     def test_files_as_people_save_them_give_the_same_records(self) -> None:
         self.create()
         text = '{"value": "é"}\r\n\r\n  {"value": "b"}  \r\n'
-        saved = [("utf-8", ""), ("utf-8-sig", ""), ("utf-16", ""), ("utf-16-be", ""), ("latin1", '; Charset="ISO-8859-1"')]
+        saved = [("utf-8", ""), ("utf-8-sig", ""), ("utf-16", ""), ("utf-16", "; charset=utf-8"), ("utf-8", " ; charset=us-ascii")]
+        saved += [("utf-16-be", "; charset=utf-16be"), ("latin1", '; Charset="ISO-8859-1"'), ("cp1252", ";charset=windows-1252")]
         for encoding, charset in saved:
             self.ok(self.post(text.encode(encoding), {"Content-Type": "Application/JSONL" + charset}))
         self.refused(self.post(text.encode("latin1"), LINES), 400, "line 1: not UTF-8")
-        self.refused(self.post(text.encode("utf-32"), LINES), 415, "UTF-32")
-        self.refused(self.post(text, {"Content-Type": "application/jsonl; charset=koi8-r"}), 415, "koi8-r")
+        self.refused(self.post(text.encode("utf-32"), LINES), 400, "UTF-32")
+        self.refused(self.post(text.encode("utf-32"), query="as=lines"), 400, "UTF-32")
+        self.refused(self.post('{"value": "a"}'.encode("utf-16-be"), LINES), 400, "line 1: a zero byte")
+        self.refused(self.post(text, {"Content-Type": "application/jsonl; charset=utf-7"}), 415, "utf-7")
         self.assertEqual(self.values(), ["é", "b"] * len(saved))
 
     def test_bad_input_stores_nothing_and_says_why(self) -> None:

@@ -1,6 +1,8 @@
 //! The floors, and what each crate must never know. ARCHITECTURE.md gives the reasons.
 
-use Never::{Any, AnyAbove, AnyCoreBut, AnyWorkspaceCrate, Anything, Crate, External};
+use Never::{
+    Any, AnyAbove, AnyCoreBut, AnyWorkspaceCrate, AnyWorkspaceCrateBut, Anything, Crate, External,
+};
 
 /// The folders of `crates/`, from the bottom up. A crate depends on its own floor or lower ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,6 +25,7 @@ pub(super) enum Floor {
 pub(super) enum Never {
     Anything,
     AnyWorkspaceCrate,
+    AnyWorkspaceCrateBut(&'static str),
     /// Every other crate of a floor.
     Any(Floor),
     AnyAbove(Floor),
@@ -175,7 +178,8 @@ pub(super) const NEVER_REACHED: &[(&str, &[Never])] = &[
     ("access", &[AnyCoreBut("metadata-core"), Crate("storage"), Crate("raft")]),
     ("settings", &[Any(Floor::Cores), External(&["tokio"])]),
     ("tls", &[Any(Floor::Cores), Crate("kafka"), Crate("rpc")]),
-    ("bucket", &[AnyWorkspaceCrate]),
+    ("text", &[AnyWorkspaceCrate, External(&["tokio"])]),
+    ("bucket", &[AnyWorkspaceCrateBut("text")]),
     ("inline", &[Any(Floor::Cores)]),
     ("panics", &[Any(Floor::Cores), External(&["tokio"])]),
     ("telemetry", &[Any(Floor::Cores)]),

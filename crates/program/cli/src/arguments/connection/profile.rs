@@ -9,7 +9,6 @@ use std::{env, fs, io, process};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use thalweg_oidc::{Https, TokenKind};
-use thalweg_settings::text;
 
 use super::stored_login::Account;
 
@@ -112,7 +111,7 @@ impl Profiles {
         if !path.exists() {
             return Ok(None);
         }
-        let text = text::read(&path, FILE_BYTES_MAX);
+        let text = thalweg_text::read(&path, FILE_BYTES_MAX);
         let text = text.map_err(|error| format!("{}: {error}", path.display()))?;
         Ok(text.lines().next().filter(|name| !name.is_empty()).map(str::to_owned))
     }
@@ -146,7 +145,7 @@ impl Profiles {
 
     fn read<T>(&self, parse: impl FnOnce(&str) -> Result<T, String>) -> Result<T, String> {
         let path = self.folder.join(PROFILES_FILE);
-        let text = text::read(&path, FILE_BYTES_MAX).map_err(|error| error.to_string());
+        let text = thalweg_text::read(&path, FILE_BYTES_MAX).map_err(|error| error.to_string());
         text.and_then(|text| parse(&text)).map_err(|reason| format!("{}: {reason}", path.display()))
     }
 }

@@ -22,8 +22,8 @@ pub(super) fn merged(paths: &[PathBuf], prune: bool) -> Result<Merged, String> {
     let (mut files, mut places) = (Vec::new(), BTreeMap::new());
     for path in paths {
         let in_file = |reason| format!("{}: {reason}", path.display());
-        let text = thalweg_settings::text::read(path, FILE_BYTES_MAX)
-            .map_err(|error| in_file(error.to_string()))?;
+        let text =
+            thalweg_text::read(path, FILE_BYTES_MAX).map_err(|error| in_file(error.to_string()))?;
         let read::File { manifest, lines, warnings } = read::file(&text).map_err(in_file)?;
         warnings.into_iter().for_each(|warning| warn(&in_file(warning)));
         // A failed export leaves an empty file, and the other files do not make up for it.

@@ -210,7 +210,7 @@ pub(crate) fn text(bytes: Option<&[u8]>) -> String {
     let Some(bytes) = bytes else { return "(null)".to_owned() };
     match str::from_utf8(bytes) {
         Ok(text) => hidden::escaped(text, &[]),
-        Err(_) => bytes.iter().fold("0x".to_owned(), |hex, byte| hex + &format!("{byte:02x}")),
+        Err(_) => format!("0x{}", hex::encode(bytes)),
     }
 }
 

@@ -49,7 +49,7 @@ impl Wanted {
         let mut given = arguments.record_keys.clone();
         if let Some(path) = &arguments.keys_from {
             let bad = |why: String| Failure::Usage(format!("{}: {why}", path.display()));
-            let text = thalweg_settings::text::read(path, FILE_BYTES_MAX);
+            let text = thalweg_text::read(path, FILE_BYTES_MAX);
             let text = text.map_err(|error| bad(error.to_string()))?;
             for (line, number) in text.lines().map(str::trim).zip(1..).filter(|it| !it.0.is_empty())
             {

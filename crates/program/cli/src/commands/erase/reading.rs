@@ -64,10 +64,9 @@ impl Keyed {
 
     /// The key as `--record-key` takes it, and its place.
     pub(super) fn shown(&self) -> String {
-        let digits = self.key.iter().map(|byte| format!("{byte:02x}"));
         let key = match self.text() {
             Some(text) if !text.contains(char::is_control) => hidden::escaped(text, &[]),
-            _ => format!("hex:{}", String::from_iter(digits)),
+            _ => format!("hex:{}", hex::encode(&self.key)),
         };
         format!("{key:.300} at offset {} of partition {}", self.record.offset, self.partition)
     }

@@ -60,8 +60,7 @@ pub(super) async fn of_group(server: &Server, group: &str) -> Result<(Offsets, V
 }
 
 pub(super) fn of_file(path: &Path) -> Result<Offsets, Failure> {
-    let text =
-        thalweg_settings::text::read(path, FILE_BYTES_MAX).map_err(|error| error.to_string());
+    let text = thalweg_text::read(path, FILE_BYTES_MAX).map_err(|error| error.to_string());
     let offsets = text.and_then(|text| parse(&text));
     offsets.map_err(|reason| Failure::Usage(format!("{}: {reason}", path.display())))
 }

@@ -14,7 +14,9 @@ use super::lines::LINE_BYTES_MAX;
 use super::outlet::Stopped;
 use super::warnings::Warnings;
 
-pub(super) const SEPARATORS: [u8; 4] = *b",;\t|";
+const NOT_UTF8: &str = "not UTF-8: save the file as CSV in UTF-8";
+
+const SEPARATORS: [u8; 4] = *b",;\t|";
 
 #[derive(Default)]
 pub(super) struct Csv {
@@ -75,12 +77,16 @@ impl Csv {
     }
 
     fn read(&mut self, line: &[u8], warnings: &mut Warnings) -> Result<Option<String>, String> {
-        let line = str::from_utf8(line).map_err(|_| "not UTF-8: save the file as CSV in UTF-8")?;
+        let line = str::from_utf8(line).map_err(|_| NOT_UTF8)?;
         let line = line.trim_end_matches('\r');
         if self.row.text.is_empty() && line.trim().is_empty() {
             return Ok(None);
         }
         if self.reader.is_none() {
+            // UTF-16 without its byte-order mark passes for UTF-8.
+            if line.contains('\0') {
+                return Err("the header has a zero byte: save the file as CSV in UTF-8".to_owned());
+            }
             // Excel reads and some programs write this line above the header.
             if let [b's', b'e', b'p', b'=', separator] = line.as_bytes() {
                 self.separator.get_or_insert(*separator);
@@ -218,7 +224,7 @@ impl Row {
             rest = &rest[read..];
             self.begun_cell.extend_from_slice(&buffer[..written]);
             let ReadFieldResult::Field { record_end } = result else { continue };
-            self.cells.push(String::from_utf8_lossy(&self.begun_cell).into_owned());
+            self.cells.push(str::from_utf8(&self.begun_cell).map_err(|_| NOT_UTF8)?.to_owned());
             self.begun_cell.clear();
             match (record_end, rest) {
                 (false, _) => {}

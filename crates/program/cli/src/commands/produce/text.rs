@@ -3,7 +3,7 @@
 //! The first line decides about line ends, so that binary input keeps every byte. Bytes that look like a mistake are sent as they are,
 //! with one warning for each kind.
 
-use thalweg_settings::text::{UTF8_MARK, Wide};
+use thalweg_text::{Encoding, UTF_8};
 
 use super::warnings::Warnings;
 
@@ -31,11 +31,13 @@ impl Text {
 
 /// The start of the input, without its byte-order mark. `Err` says why the input cannot be read as text.
 pub(super) fn without_mark(start: &[u8]) -> Result<&[u8], String> {
-    match Wide::of(start) {
-        Some(wide) => Err(format!(
-            "the input is {wide}: convert it with `iconv -f {wide} -t UTF-8`, or send its bytes with --input raw"
+    match Encoding::for_bom(start) {
+        None => Ok(start),
+        Some((encoding, mark_bytes)) if encoding == UTF_8 => Ok(&start[mark_bytes..]),
+        Some((encoding, _)) => Err(format!(
+            "the input is {}: convert it with `iconv -f UTF-16 -t UTF-8`, or send its bytes with --input raw",
+            encoding.name()
         )),
-        None => Ok(start.strip_prefix(UTF8_MARK).unwrap_or(start)),
     }
 }
 

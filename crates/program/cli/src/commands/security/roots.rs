@@ -14,7 +14,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use thalweg_settings::text::Wide;
+use thalweg_text::pem;
 use thalweg_tls::{Authority, Node, NodeFiles, Role, labelled_root, roles_in};
 
 use super::arguments::RootsStep;
@@ -64,13 +64,9 @@ fn add(directory: &Path) -> Result<(), Failure> {
              copy it from a running node"
         )));
     }
-    let mut listed = fs::read(&path).map_err(at(&path))?;
-    // The new CA certificates are ASCII, which would garble a file in UTF-16.
-    if let Some(text) = Wide::of(&listed).and_then(|wide| wide.decode(&listed)) {
-        listed = text.into_bytes();
-    }
-    listed.push(b'\n');
-    files::replace(directory, &made(listed, next)?)
+    let listed =
+        pem::read(&path).map_err(|error| Failure::Usage(format!("{}: {error}", path.display())))?;
+    files::replace(directory, &made((listed + "\n").into(), next)?)
 }
 
 fn switch(directory: &Path, roles: &[Role]) -> Result<(), Failure> {

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::Error;
-use thalweg_settings::text::{self, ReadError};
+use thalweg_text::ReadError;
 use thalweg_types::TopicName;
 
 use super::MOVES_PER_CALL;
@@ -37,7 +37,7 @@ pub(super) async fn read_file(
     server: &Server,
     path: &Path,
 ) -> Result<Vec<proto::Reassignment>, Failure> {
-    let text = text::read(path, FILE_BYTES_MAX).map_err(|error| match error {
+    let text = thalweg_text::read(path, FILE_BYTES_MAX).map_err(|error| match error {
         ReadError::Io(source) => Failure::File { path: path.display().to_string(), source },
         error => Failure::Usage(format!("{}: {error}", path.display())),
     })?;
