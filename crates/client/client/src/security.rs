@@ -32,6 +32,17 @@ impl Security {
         Ok(Self { tls: tls::Tls::new(settings)?, login: sasl::Login::new(settings, tokens)? })
     }
 
+    /// For a library that runs the handshake itself. Without TLS, it trusts nobody.
+    #[cfg(feature = "schema-registry")]
+    pub(crate) fn tls_config(&self) -> rustls::ClientConfig {
+        match &self.tls {
+            Some(tls) => rustls::ClientConfig::clone(tls.0.config()),
+            None => tls::builder(tls::provider())
+                .with_root_certificates(rustls::RootCertStore::empty())
+                .with_no_client_auth(),
+        }
+    }
+
     pub(crate) async fn encrypt(
         &self,
         address: &Address,

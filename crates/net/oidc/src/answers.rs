@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyper::StatusCode;
+use http::StatusCode;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
@@ -36,6 +36,17 @@ pub struct Grant {
     pub lifetime: Option<Duration>,
 }
 
+/// The answer to a refresh.
+#[derive(Debug)]
+pub enum Renewal {
+    Granted(Grant),
+    /// It lacks the wanted token, as it may if that is the ID token (OpenID Connect Core, section 12.2). The old refresh token may be spent all the same.
+    Lacking {
+        refresh_token: Option<Secret>,
+        error: Error,
+    },
+}
+
 /// A login that waits for a person at another device.
 #[derive(Debug, Deserialize)]
 pub struct DeviceLogin {
@@ -43,7 +54,7 @@ pub struct DeviceLogin {
     pub(crate) device_code: Secret,
     #[serde(deserialize_with = "printable")]
     pub user_code: String,
-    #[serde(alias = "verification_url", deserialize_with = "printable")]
+    #[serde(flatten, deserialize_with = "verification_address")]
     pub verification_uri: String,
     #[serde(default, deserialize_with = "seconds")]
     pub(crate) expires_in: Option<Duration>,
@@ -64,7 +75,7 @@ pub(crate) struct Discovery {
 
 #[derive(Deserialize)]
 pub(crate) struct Tokens {
-    access_token: String,
+    access_token: Option<String>,
     pub(crate) id_token: Option<String>,
     refresh_token: Option<String>,
     #[serde(default, deserialize_with = "seconds")]
@@ -93,25 +104,38 @@ impl Discovery {
         Ok(self)
     }
 
-    /// Otherwise the secret goes into the header, which is the standard's default.
-    pub(crate) fn wants_secret_in_form(&self) -> bool {
+    /// Otherwise the secret goes into the header, which is the standard's default. But when a device login begins, Dex reads only the form.
+    pub(crate) fn wants_secret_in_form(&self, endpoint: &str) -> bool {
         let has =
             |name: &str| self.token_endpoint_auth_methods_supported.iter().any(|it| it == name);
-        has("client_secret_post") && !has("client_secret_basic")
+        let begins_device_login = self.device_authorization_endpoint.as_deref() == Some(endpoint);
+        has("client_secret_post") && (begins_device_login || !has("client_secret_basic"))
     }
 }
 
 impl Tokens {
     pub(crate) fn into_grant(self, kind: TokenKind) -> Result<Grant, Error> {
+        match self.into_renewal(kind) {
+            Renewal::Granted(grant) => Ok(grant),
+            Renewal::Lacking { error, .. } => Err(error),
+        }
+    }
+
+    pub(crate) fn into_renewal(self, kind: TokenKind) -> Renewal {
         let (token, lacking) = match kind {
-            TokenKind::Access => (Some(self.access_token), "access token in its answer"),
+            TokenKind::Access => (self.access_token, "access token in its answer"),
             TokenKind::Id => (self.id_token, "ID token in its answer"),
         };
         let secret = |text: String| Secret::new(&text).ok();
-        let token = token.and_then(secret).ok_or(Error::Lacks(lacking))?;
+        let refresh_token = self.refresh_token.and_then(secret);
+        let Some(token) = token.and_then(secret) else {
+            return Renewal::Lacking { refresh_token, error: Error::Lacks(lacking) };
+        };
+        // A token can overstate its lifetime, because Entra ID dates `iat` back. An `expires_in` of 0 can stand for "unknown".
         let own = Claims::of(token.expose()).and_then(|claims| claims.lifetime_seconds());
-        let lifetime = own.map(duration).or(self.expires_in);
-        Ok(Grant { token, refresh_token: self.refresh_token.and_then(secret), lifetime })
+        let told = self.expires_in.filter(|it| own.is_none() || !it.is_zero());
+        let lifetime = own.map(duration).into_iter().chain(told).min();
+        Renewal::Granted(Grant { token, refresh_token, lifetime })
     }
 }
 
@@ -123,7 +147,10 @@ pub(crate) fn parse<T: DeserializeOwned>(
 ) -> Result<T, Error> {
     let json: Value = serde_json::from_str(body).unwrap_or_default();
     let answered = || format!("it answered {status}");
-    if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
+    if status == StatusCode::TOO_MANY_REQUESTS || json["error"] == "slow_down" {
+        return Err(Error::Busy { address: address.to_owned() });
+    }
+    if status.is_server_error() {
         return Err(Error::Unreachable { address: address.to_owned(), reason: answered() });
     }
     if let Some(code) = json["error"].as_str() {
@@ -156,4 +183,12 @@ fn secret<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Secret, D::Error
 
 fn printable<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     String::deserialize(deserializer).map(|text| shown(&text))
+}
+
+/// A draft of RFC 8628 had another name for it. Google sends that one, and AD FS sends both.
+fn verification_address<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    let fields = Value::deserialize(deserializer)?;
+    let address =
+        fields["verification_uri"].as_str().or_else(|| fields["verification_url"].as_str());
+    address.map(shown).ok_or_else(|| serde::de::Error::missing_field("verification_uri"))
 }

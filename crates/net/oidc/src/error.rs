@@ -5,6 +5,11 @@
 pub enum Error {
     #[error("the provider cannot be reached at {address}: {reason}")]
     Unreachable { address: String, reason: String },
+    #[error("the provider's certificate at {address} is not signed by a trusted CA")]
+    Untrusted { address: String },
+    /// The provider has done nothing with the request.
+    #[error("the provider at {address} asks for fewer requests")]
+    Busy { address: String },
     #[error("the provider's answer at {address} is unusable: {reason}")]
     Unusable { address: String, reason: String },
     #[error("the provider calls itself {named}, but the issuer is set to {expected:?}")]
@@ -26,6 +31,11 @@ impl Error {
     /// For a provider that names itself in a way that differs from `expected`.
     pub(crate) fn other_issuer(named: &str, expected: &str) -> Self {
         Self::OtherIssuer { named: format!("{:?}", shown(named)), expected: expected.to_owned() }
+    }
+
+    /// Whether the client's id or secret is wrong, or the client may not use this flow.
+    pub fn blames_client(&self) -> bool {
+        self.has_code("invalid_client") || self.has_code("unauthorized_client")
     }
 
     pub(crate) fn has_code(&self, wanted: &str) -> bool {

@@ -6,7 +6,7 @@
 //! | `answers` | the discovery document and the token endpoint's answers, without I/O |
 //! | `verifier` | the one secret of a login, and what is derived from it (RFC 7636) |
 //! | `claims` | what a token says, to check an ID token and to explain a refusal |
-//! | `https` | one request, which also serves to read the provider's keys |
+//! | `https` | requests, which also serve to read the provider's keys |
 //!
 //! No error or `Debug` text has a token, a code or a secret (S8).
 
@@ -19,7 +19,7 @@ mod provider;
 mod tests;
 mod verifier;
 
-pub use answers::{DeviceLogin, Grant, TokenKind};
+pub use answers::{DeviceLogin, Grant, Renewal, TokenKind};
 pub use claims::Claims;
 pub use error::Error;
 pub use https::Https;

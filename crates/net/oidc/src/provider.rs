@@ -2,17 +2,21 @@
 
 use std::time::Duration;
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
+use http::header::CONTENT_TYPE;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use thalweg_http_client::{Error as HttpError, RequestBuilder};
 use thalweg_settings::Secret;
+use thalweg_tls::ConnectError;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::answers::{self, Discovery, POLL_INTERVAL, Tokens};
-use crate::https::Form;
-use crate::{Claims, DeviceLogin, Error, Grant, Https, TokenKind, Verifier};
+use crate::{Claims, DeviceLogin, Error, Grant, Https, Renewal, TokenKind, Verifier, https};
 
 /// A login takes two calls, and a browser that has not logged in is disconnected after ten seconds (S1).
 const CALL_TIME_MAX: Duration = Duration::from_secs(4);
+
+/// A refresh token or a device code may work only once, so giving up on its answer loses the login.
+const GRANT_TIME_MAX: Duration = Duration::from_secs(30);
 
 const POLL_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const DEVICE_LOGIN_TIME_MAX: Duration = Duration::from_secs(1800);
@@ -46,7 +50,7 @@ impl Provider {
     pub async fn discover(&self) -> Result<Discovered<'_>, Error> {
         let issuer = &self.registration.issuer;
         let address = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-        let document: Discovery = self.call(&address, None).await?;
+        let document: Discovery = call(&address, self.https.0.get(&address), CALL_TIME_MAX).await?;
         Ok(Discovered { provider: self, document: document.checked(issuer, &address)? })
     }
 
@@ -58,19 +62,6 @@ impl Provider {
         } else {
             Err(Error::other_issuer(named, issuer))
         }
-    }
-
-    async fn call<T: DeserializeOwned>(
-        &self,
-        address: &str,
-        form: Option<Form>,
-    ) -> Result<T, Error> {
-        let unreachable = |reason| Error::Unreachable { address: address.to_owned(), reason };
-        let answer = timeout(CALL_TIME_MAX, self.https.send(address, form)).await;
-        let answer =
-            answer.map_err(|_| unreachable(format!("no answer within {CALL_TIME_MAX:?}")))?;
-        let (status, body) = answer.map_err(|error| unreachable(error.to_string()))?;
-        answers::parse(address, status, &body)
     }
 
     fn scope(&self) -> String {
@@ -116,7 +107,8 @@ impl Discovered<'_> {
             ("redirect_uri", redirect_uri),
             ("code_verifier", verifier.expose()),
         ];
-        let tokens: Tokens = self.post(&self.document.token_endpoint, &fields).await?;
+        let endpoint = &self.document.token_endpoint;
+        let tokens: Tokens = self.post(endpoint, &fields, CALL_TIME_MAX).await?;
         let claims = tokens.id_token.as_deref().and_then(Claims::of);
         let claims = claims.ok_or(Error::Lacks("readable ID token in its answer"))?;
         claims.check_id_token(issuer, client_id, &verifier.nonce())?;
@@ -130,7 +122,7 @@ impl Discovered<'_> {
         let (scope, challenge) = (self.provider.scope(), verifier.challenge());
         let fields =
             [("scope", &*scope), ("code_challenge", &challenge), ("code_challenge_method", "S256")];
-        self.post(endpoint, &fields).await
+        self.post(endpoint, &fields, CALL_TIME_MAX).await
     }
 
     /// Waits until the person has confirmed or denied the login, or its code has expired. It outlasts an outage of the provider.
@@ -150,10 +142,10 @@ impl Discovered<'_> {
             sleep(interval).await;
             let is_late = Instant::now() >= end;
             match self.grant(&fields).await {
-                Err(error) if error.has_code("slow_down") => interval += POLL_INTERVAL,
+                Err(Error::Busy { .. }) => interval += POLL_INTERVAL,
                 Err(error) if error.has_code("authorization_pending") => {}
                 Err(Error::Unreachable { .. }) if !is_late => {}
-                outcome => return outcome,
+                outcome => return outcome?.into_grant(self.provider.registration.token),
             }
             if is_late {
                 return Err(Error::refused(
@@ -164,8 +156,9 @@ impl Discovered<'_> {
         }
     }
 
-    pub async fn refresh(&self, refresh_token: &str) -> Result<Grant, Error> {
-        self.grant(&[("grant_type", "refresh_token"), ("refresh_token", refresh_token)]).await
+    pub async fn refresh(&self, refresh_token: &str) -> Result<Renewal, Error> {
+        let fields = [("grant_type", "refresh_token"), ("refresh_token", refresh_token)];
+        Ok(self.grant(&fields).await?.into_renewal(self.provider.registration.token))
     }
 
     /// Makes a refresh token worthless (RFC 7009).
@@ -173,12 +166,11 @@ impl Discovered<'_> {
         let endpoint = self.document.revocation_endpoint.as_ref();
         let endpoint = endpoint.ok_or(Error::Lacks("endpoint that revokes tokens"))?;
         let fields = [("token", refresh_token), ("token_type_hint", "refresh_token")];
-        self.post::<IgnoredAny>(endpoint, &fields).await.map(drop)
+        self.post::<IgnoredAny>(endpoint, &fields, CALL_TIME_MAX).await.map(drop)
     }
 
-    async fn grant(&self, fields: &[(&str, &str)]) -> Result<Grant, Error> {
-        let tokens: Tokens = self.post(&self.document.token_endpoint, fields).await?;
-        tokens.into_grant(self.provider.registration.token)
+    async fn grant(&self, fields: &[(&str, &str)]) -> Result<Tokens, Error> {
+        self.post(&self.document.token_endpoint, fields, GRANT_TIME_MAX).await
     }
 
     /// Adds the client's credentials.
@@ -186,28 +178,40 @@ impl Discovered<'_> {
         &self,
         address: &str,
         fields: &[(&str, &str)],
+        time_max: Duration,
     ) -> Result<T, Error> {
         let Registration { client_id, client_secret, .. } = &self.provider.registration;
-        let (mut fields, mut authorization) = (fields.to_vec(), None);
-        match client_secret.as_ref().map(Secret::expose) {
-            None => fields.push(("client_id", client_id)),
-            Some(secret) if self.document.wants_secret_in_form() => {
-                fields.extend([("client_id", client_id.as_str()), ("client_secret", secret)]);
-            }
+        let secret = client_secret.as_ref().map(Secret::expose);
+        let all = [fields, secret.map(|it| ("client_secret", it)).as_slice()].concat();
+        let request = self.provider.https.0.post(address);
+        let request = match secret.filter(|_| !self.document.wants_secret_in_form(address)) {
             Some(secret) => {
                 // Unlike other users of `Basic`, OAuth encodes both parts first (RFC 6749, section 2.3.1).
                 let encoded = |text: &str| {
                     form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>()
                 };
-                let both = format!("{}:{}", encoded(client_id), encoded(secret));
-                authorization = Some(format!("Basic {}", BASE64_STANDARD.encode(both)));
+                request.basic_auth(encoded(client_id), Some(encoded(secret))).body(encode(fields))
             }
+            None => request.body(encode(&[&all[..], &[("client_id", client_id)]].concat())),
+        };
+        let request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        call(address, request, time_max).await.map_err(|error| without_secrets(error, &all))
+    }
+}
+
+async fn call<T: DeserializeOwned>(
+    address: &str,
+    request: RequestBuilder,
+    time_max: Duration,
+) -> Result<T, Error> {
+    let unreachable = |reason| Error::Unreachable { address: address.to_owned(), reason };
+    match timeout(time_max, https::send(request)).await {
+        Ok(Ok((status, body))) => answers::parse(address, status, &body),
+        Ok(Err(HttpError::Tls(ConnectError::Untrusted))) => {
+            Err(Error::Untrusted { address: address.to_owned() })
         }
-        let answer = self
-            .provider
-            .call(address, Some(Form { encoded: encode(&fields), authorization }))
-            .await;
-        answer.map_err(|error| without_secrets(error, &fields))
+        Ok(Err(error)) => Err(unreachable(error.to_string())),
+        Err(_) => Err(unreachable(format!("no answer within {time_max:?}"))),
     }
 }
 

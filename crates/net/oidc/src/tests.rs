@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
-use hyper::StatusCode;
+use http::StatusCode;
 use serde_json::{Value, json};
 
 use crate::answers::{Discovery, Tokens, parse};
@@ -72,7 +72,7 @@ fn an_id_token_must_be_for_this_client_and_this_login() {
 }
 
 #[test]
-fn a_token_lasts_as_long_as_it_says_itself_or_else_the_provider() {
+fn a_token_lasts_no_longer_than_it_says_itself_or_the_provider_does() {
     let lifetime = |kind, expires_in: Value| {
         let id_token = token(&json!({ "iat": 100, "exp": 160 }));
         let tokens =
@@ -80,6 +80,8 @@ fn a_token_lasts_as_long_as_it_says_itself_or_else_the_provider() {
         answer::<Tokens>(&tokens).unwrap().into_grant(kind).unwrap().lifetime.map(|it| it.as_secs())
     };
     assert_eq!(lifetime(TokenKind::Id, json!(300)), Some(60));
+    assert_eq!(lifetime(TokenKind::Id, json!(10)), Some(10), "`iat` is dated back");
+    assert_eq!(lifetime(TokenKind::Id, json!(0)), Some(60));
     assert_eq!(lifetime(TokenKind::Access, json!("300")), Some(300));
     assert_eq!(lifetime(TokenKind::Access, json!(-1)), Some(0));
     assert_eq!(lifetime(TokenKind::Access, json!(null)), None);
@@ -91,6 +93,24 @@ fn a_device_login_prints_no_control_characters() {
     let codes = json!({ "device_code": "d", "user_code": "AB\u{1b}CD", "verification_url": ISSUER, "interval": 2 });
     let login: DeviceLogin = answer(&codes).unwrap();
     assert_eq!((&*login.user_code, login.interval), ("ABCD", Some(Duration::from_secs(2))));
+}
+
+#[test]
+fn a_device_login_may_name_its_address_twice_but_must_name_it() {
+    let mut codes = json!({ "device_code": "d", "user_code": "ABCD" });
+    assert!(matches!(answer::<DeviceLogin>(&codes), Err(Error::Unusable { .. })));
+    codes["verification_url"] = json!("https://old.example");
+    codes["verification_uri"] = json!(ISSUER);
+    assert_eq!(answer::<DeviceLogin>(&codes).unwrap().verification_uri, ISSUER);
+}
+
+#[test]
+fn a_provider_slows_its_client_down_by_the_status_or_by_the_code() {
+    let slow_down = r#"{"error": "slow_down"}"#;
+    for (status, body) in [(400, slow_down), (429, slow_down), (503, slow_down), (429, "")] {
+        let parsed = parse::<Tokens>(ISSUER, StatusCode::from_u16(status).unwrap(), body);
+        assert!(matches!(parsed, Err(Error::Busy { .. })), "{status} {body}");
+    }
 }
 
 #[test]

@@ -92,6 +92,11 @@ impl Connector {
         Ok(Self { config: Arc::new(config), application })
     }
 
+    /// For a library that runs the handshake itself.
+    pub fn config(&self) -> ClientConfig {
+        ClientConfig::clone(&self.config)
+    }
+
     /// Runs the handshake on `io`. The server's certificate must name `host`, which is a name or an IP address without brackets.
     pub async fn connect<IO: AsyncRead + AsyncWrite + Unpin>(
         &self,

@@ -1,14 +1,13 @@
 //! Asks the edges whether they are ready, so that a failure names the edge and not the gateways behind it.
 
 use futures_util::future::try_join_all;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpStream, lookup_host};
+use thalweg_http_client::{Connections, Error, StatusCode, exchange, plain};
 
 use crate::log::{Timed, timed};
 use crate::step::{Fault, GATEWAY, Problem, Steps};
 
 /// More than any answer.
-const ANSWER_BYTES_MAX: u64 = 64 * 1024;
+const ANSWER_BYTES_MAX: usize = 64 * 1024;
 
 /// How an edge's reason begins if the edge itself works.
 const NO_GATEWAY: &str = "no gateway ";
@@ -36,22 +35,22 @@ async fn await_ready(address: &str, steps: &Steps) -> Result<(), Problem> {
 
 /// The reasons why the edge is not ready, or `None` if it is.
 async fn ask(address: &str) -> Result<Option<Vec<String>>, Fault> {
-    let unknown = |_| Fault::not_yet("its name is not known, as when its container does not run");
-    let found: Vec<_> = lookup_host(address).await.map_err(unknown)?.collect();
-    let exchange = async {
-        let mut stream = TcpStream::connect(&found[..]).await?;
-        let request = format!("GET /readyz HTTP/1.0\r\nHost: {address}\r\n\r\n");
-        stream.write_all(request.as_bytes()).await?;
-        let mut answer = Vec::new();
-        stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await.map(|_| answer)
-    };
-    let answer = exchange.await.map_err(|error| Fault::not_yet(error.to_string()))?;
-    let answer = String::from_utf8_lossy(&answer);
-    let waiting = answer.lines().filter_map(|line| line.strip_prefix("waiting ")?.split_once(": "));
-    match answer.strip_prefix("HTTP/1.").and_then(|rest| rest.get(2..5)) {
-        Some("200") => Ok(None),
-        Some("503") => Ok(Some(waiting.map(|(_, reason)| reason.to_owned()).collect())),
-        _ => Err(Fault::wrong("this is not its operations.address, or that is not plain HTTP")),
+    let request = plain(Connections::Closed).get(format!("http://{address}/readyz"));
+    match exchange(request, ANSWER_BYTES_MAX).await {
+        Ok((StatusCode::OK, _)) => Ok(None),
+        Ok((StatusCode::SERVICE_UNAVAILABLE, body)) => {
+            let body = String::from_utf8_lossy(&body);
+            let waiting =
+                body.lines().filter_map(|it| it.strip_prefix("waiting ")?.split_once(": "));
+            Ok(Some(waiting.map(|(_, reason)| reason.to_owned()).collect()))
+        }
+        Ok(_) | Err(Error::NotHttp | Error::TooLarge(_)) => {
+            Err(Fault::wrong("this is not its operations.address, or that is not plain HTTP"))
+        }
+        Err(Error::UnknownHost(_)) => {
+            Err(Fault::not_yet("its name is not known, as when its container does not run"))
+        }
+        Err(error) => Err(Fault::not_yet(error.to_string())),
     }
 }
 

@@ -116,13 +116,9 @@ fn advice(principal: &str, refused: &[Answer]) -> String {
     lines.join("\n")
 }
 
-/// The name from a certificate may contain spaces and quotes.
+/// The name from a certificate may contain spaces and quotes. No name contains the NUL that `shlex` refuses.
 fn shell_word(text: &str) -> String {
-    if text.chars().all(|it| it.is_ascii_alphanumeric() || ":._-@".contains(it)) {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
+    shlex::try_quote(text).unwrap_or_default().into_owned()
 }
 
 #[cfg(test)]
@@ -144,8 +140,8 @@ mod tests {
         assert_eq!(
             advice("User:CN=O'Neil", &answers).lines().skip(1).collect::<Vec<_>>(),
             [
-                r"thalweg acl allow 'User:CN=O'\''Neil' create,write --topic thalweg-test- --prefix",
-                r"thalweg acl allow 'User:CN=O'\''Neil' write --transactional-id thalweg-test- --prefix",
+                r#"thalweg acl allow "User:CN=O'Neil" create,write --topic thalweg-test- --prefix"#,
+                r#"thalweg acl allow "User:CN=O'Neil" write --transactional-id thalweg-test- --prefix"#,
                 "A deny ACL must be removed too: why",
             ]
         );

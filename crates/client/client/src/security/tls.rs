@@ -7,7 +7,10 @@ use std::sync::Arc;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{AlertDescription, CertificateError, ClientConfig, InconsistentKeys};
+use rustls::{
+    AlertDescription, CertificateError, ClientConfig, ConfigBuilder, InconsistentKeys,
+    WantsVerifier,
+};
 use tokio_rustls::TlsConnector;
 
 use super::pem::Pem;
@@ -27,7 +30,7 @@ const SYSTEM_ROOTS: [&str; 4] = [
     "/etc/ssl/cert.pem",
 ];
 
-pub(super) struct Tls(TlsConnector);
+pub(super) struct Tls(pub(super) TlsConnector);
 
 impl Tls {
     pub(super) fn new(settings: &ClientSettings) -> Result<Option<Self>, Error> {
@@ -46,15 +49,9 @@ impl Tls {
                 None => Ok(None),
             };
         }
-        #[expect(deprecated, reason = "ring has no post-quantum key exchange, but needs no CMake")]
-        let mut provider = rustls::crypto::ring::default_provider();
-        // The first group is the one offered, and P-384 costs several times the CPU time of the others.
-        provider.kx_groups.sort_by_key(|group| group.name() == rustls::NamedGroup::secp384r1);
-        let (provider, roots) = (Arc::new(provider), roots.map_or_else(system_roots, Ok)?);
+        let (provider, roots) = (provider(), roots.map_or_else(system_roots, Ok)?);
         let verifier = Verifier::new(&roots, provider.signature_verification_algorithms, settings)?;
-        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
-            .with_safe_default_protocol_versions()
-            .expect("ring supports TLS 1.2 and 1.3")
+        let builder = builder(Arc::clone(&provider))
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
         let config = match (own, key) {
@@ -87,6 +84,19 @@ impl Tls {
             })),
         }
     }
+}
+
+pub(super) fn provider() -> Arc<CryptoProvider> {
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, but needs no CMake")]
+    let mut provider = rustls::crypto::ring::default_provider();
+    // The first group is the one offered, and P-384 costs several times the CPU time of the others.
+    provider.kx_groups.sort_by_key(|group| group.name() == rustls::NamedGroup::secp384r1);
+    Arc::new(provider)
+}
+
+pub(super) fn builder(provider: Arc<CryptoProvider>) -> ConfigBuilder<ClientConfig, WantsVerifier> {
+    let builder = ClientConfig::builder_with_provider(provider);
+    builder.with_safe_default_protocol_versions().expect("ring supports TLS 1.2 and 1.3")
 }
 
 /// The error in plain words, if it comes from TLS.

@@ -82,20 +82,9 @@ fn command(
 /// One word of a POSIX shell.
 fn quoted(word: &str) -> Option<Cow<'_, str>> {
     let is_shown = |one: char| one.is_alphanumeric() || one.is_ascii_graphic() || one == ' ';
-    // Some shells read a backslash within single quotes as an escape.
-    if word.is_empty()
-        || word.len() > NAME_BYTES_MAX
-        || word.contains('\\')
-        || !word.chars().all(is_shown)
-    {
-        return None;
-    }
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._:@-".contains(&byte);
-    Some(if word.bytes().all(is_plain) {
-        word.into()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''")).into()
-    })
+    // A backslash is doubled within the quotes, so the command would seem to name something else.
+    let is_usable = word.chars().all(is_shown) && !word.contains('\\');
+    shlex::try_quote(word).ok().filter(|_| is_usable && (1..=NAME_BYTES_MAX).contains(&word.len()))
 }
 
 #[cfg(test)]

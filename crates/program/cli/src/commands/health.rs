@@ -6,16 +6,19 @@
 pub(crate) mod arguments;
 mod watch;
 
-use std::io::{self, Read as _, Write as _};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
+use std::io::{self, Write as _};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::process::ExitCode;
 use std::time::Duration;
+
+use thalweg_http_client::{Connections, StatusCode, exchange, plain};
+use tokio::time::timeout;
 
 use crate::pipes::Stdout;
 use arguments::Health;
 
 /// More than any readiness answer.
-const ANSWER_BYTES_MAX: u64 = 64 * 1024;
+const ANSWER_BYTES_MAX: usize = 64 * 1024;
 
 /// Prints the status that the process reports. The exit code is 0 if it is healthy.
 pub(crate) fn run(arguments: &Health) -> ExitCode {
@@ -64,22 +67,20 @@ fn reachable(address: SocketAddr) -> SocketAddr {
 }
 
 fn ask(address: SocketAddr, path: &str, patience: Duration) -> io::Result<Answer> {
-    let mut stream = TcpStream::connect_timeout(&address, patience)?;
-    stream.set_read_timeout(Some(patience))?;
-    stream.set_write_timeout(Some(patience))?;
-    // Send the request in one write. A server that answers a partial request and closes could otherwise cut off its own answer.
-    let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
-    stream.write_all(request.as_bytes())?;
-    let mut text = String::new();
-    stream.take(ANSWER_BYTES_MAX).read_to_string(&mut text)?;
-    let unknown = || io::Error::new(io::ErrorKind::InvalidData, "the response is not HTTP");
-    let (head, body) = text.split_once("\r\n\r\n").ok_or_else(unknown)?;
-    let status = head.split(' ').nth(1).ok_or_else(unknown)?;
-    Ok(Answer { is_well: status == "200", body: body.to_owned() })
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let request = plain(Connections::Closed).get(format!("http://{address}{path}"));
+    let answer =
+        runtime.block_on(async { timeout(patience, exchange(request, ANSWER_BYTES_MAX)).await });
+    let (status, body) = answer?.map_err(io::Error::other)?;
+    Ok(Answer {
+        is_well: status == StatusCode::OK,
+        body: String::from_utf8_lossy(&body).into_owned(),
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read as _;
     use std::net::TcpListener;
     use std::thread;
 
@@ -107,7 +108,7 @@ mod tests {
         let answer = ask(address, "/readyz", PATIENCE).expect("answered");
         assert!(answer.is_well);
         assert_eq!(answer.body, "ready\n");
-        assert!(served.join().expect("served").starts_with("GET /readyz HTTP/1.0\r\n"));
+        assert!(served.join().expect("served").starts_with("GET /readyz HTTP/1.1\r\n"));
 
         let (address, served) = process("HTTP/1.1 503 Service Unavailable\r\n\r\nno controller\n");
         let answer = ask(address, "/readyz", PATIENCE).expect("answered");

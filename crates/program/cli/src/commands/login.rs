@@ -2,13 +2,14 @@
 
 use std::io::Write as _;
 
+use thalweg_auth::token::TokenError;
 use thalweg_notation::hidden;
 use thalweg_oidc::{Claims, Error, Verifier};
 use thalweg_proto::security::v1::WhoAmIRequest;
 use thalweg_types::ErrorCode;
 
 use crate::arguments::connection::Login;
-use crate::arguments::connection::stored_login::{Account, Stored};
+use crate::arguments::connection::stored_login::{Account, Stored, explained};
 use crate::arguments::values::Bootstrap;
 use crate::client::{Failure, Server};
 use crate::pipes::Stdout;
@@ -31,11 +32,12 @@ pub(crate) async fn log_in(bootstrap: &Bootstrap, account: &Account) -> Result<(
         ..bootstrap.clone()
     })?;
     let me = match server.answer(server.security().who_am_i(WhoAmIRequest {}).await) {
-        Err(failure) if failure.is(ErrorCode::SaslAuthenticationFailed) => {
-            return Err(Failure::Incomplete(format!(
-                "{failure}; {}",
-                describe(grant.token.expose())
-            )));
+        // A retriable error means that the cluster could not judge the token.
+        Err(Failure::Refused { error, .. })
+            if error.code == ErrorCode::SaslAuthenticationFailed && !error.retriable =>
+        {
+            let hint = hint(&error.message, grant.token.expose()).map(|hint| format!("; {hint}"));
+            return Err(Failure::Incomplete(format!("{error}{}", hint.unwrap_or_default())));
         }
         me => me,
     };
@@ -89,24 +91,36 @@ async fn revoke(account: &Account, stored: &Stored) -> Result<(), Revocation> {
     let revoked = async { provider.discover().await?.revoke(refresh_token).await };
     revoked.await.map_err(|error| match error {
         Error::Lacks(_) => Revocation::Impossible(error),
-        _ => Revocation::Failed(error.to_string()),
+        _ => Revocation::Failed(explained(&error)),
     })
 }
 
-/// Only the cluster knows the values of its settings.
-fn describe(token: &str) -> String {
-    match Claims::of(token) {
-        Some(claims) => format!(
-            "its `iss` is {} and its `aud` is {}, which the cluster compares with sasl.token.issuer and sasl.token.audience",
-            claims.shown("iss"),
-            claims.shown("aud")
-        ),
-        None => "have the provider issue access tokens as JWTs, or put token_kind = \"id\" into the profile".to_owned(),
-    }
+/// The claim and the setting behind the cluster's `refusal`. Only the cluster knows the setting's value.
+fn hint(refusal: &str, token: &str) -> Option<String> {
+    let is = |error: TokenError| refusal.contains(&error.to_string());
+    let Some(claims) = Claims::of(token) else {
+        let advice = "have the provider issue access tokens as JWTs, or put token_kind = \"id\" into the profile";
+        return is(TokenError::Malformed).then(|| advice.to_owned());
+    };
+    let (claim, setting) = [
+        (TokenError::Issuer, ("iss", "sasl.token.issuer")),
+        (TokenError::Audience, ("aud", "sasl.token.audience")),
+        (TokenError::Claim("aud".to_owned()), ("aud", "sasl.token.audience")),
+        (TokenError::Expired, ("exp", "its clock and sasl.token.clock_skew_ms")),
+        (TokenError::Early, ("nbf", "its clock and sasl.token.clock_skew_ms")),
+        (TokenError::UnknownKey, ("iss", "the keys of sasl.token.keys")),
+        (TokenError::Signature, ("iss", "the keys of sasl.token.keys")),
+    ]
+    .into_iter()
+    .find_map(|(error, blamed)| is(error).then_some(blamed))?;
+    Some(format!(
+        "its `{claim}` is {}, and the cluster checks it by {setting}",
+        claims.shown(claim)
+    ))
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Self::Incomplete(error.to_string())
+        Self::Incomplete(explained(&error))
     }
 }

@@ -106,7 +106,7 @@ pub(super) const CORE_FENCE: &[&str] = &[
 
 /// Externals that one crate alone names, so that they can be replaced.
 pub(super) const EXCLUSIVE: &[(&str, &str)] =
-    &[("openraft", "raft"), ("sled", "raft"), ("object_store", "bucket"), ("reqwest", "bucket")];
+    &[("openraft", "raft"), ("sled", "raft"), ("object_store", "bucket")];
 
 /// Crates that only these may have as a normal dependency.
 pub(super) const ONLY_USED_BY: &[(&str, &[&str])] = &[
@@ -174,6 +174,7 @@ pub(super) const NEVER_REACHED: &[(&str, &[Never])] = &[
     ),
     ("auth", &[Any(Floor::Cores), External(&["tokio"])]),
     ("login", &[Any(Floor::Cores), Crate("kafka"), Crate("rpc")]),
+    ("http-client", &[Any(Floor::Cores), Crate("kafka"), Crate("rpc")]),
     ("oidc", &[Any(Floor::Cores), Crate("kafka"), Crate("rpc")]),
     ("access", &[AnyCoreBut("metadata-core"), Crate("storage"), Crate("raft")]),
     ("settings", &[Any(Floor::Cores), External(&["tokio"])]),

@@ -1,14 +1,18 @@
-//! One HTTP request to the registry, on a connection of its own: schemas are fetched rarely.
+//! HTTP requests to the registry. They follow no redirect and use no proxy, so a password goes only where the URL says.
+
+use std::error::Error as _;
+use std::{io, iter};
 
 use bytes::Bytes;
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
-use http::{HeaderValue, Method, Request, StatusCode, Uri};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
+use http::{HeaderValue, StatusCode};
+use http_body_util::{BodyExt as _, Limited};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::redirect::Policy;
+use reqwest::{Body, Client, Url};
 
 use crate::cluster::Address;
-use crate::security::Security;
+use crate::security::{Security, tls_error};
 use crate::settings::{ClientSettings, Table as _, invalid, trim};
 use crate::{Error, ErrorKind, Operation};
 
@@ -17,14 +21,15 @@ const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// Far above the 1 MB that a registry can store for a schema by default.
 const BODY_BYTES_MAX: usize = 16 << 20;
 
+/// All but the unreserved characters of RFC 3986.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
 pub(super) struct Endpoint {
     pub(super) address: Address,
-    /// The `Host` header.
-    authority: String,
-    /// The path before the registry's own, without a last slash.
-    prefix: String,
+    /// What comes before the registry's own paths, without a last slash.
+    base: String,
     authorization: Option<HeaderValue>,
-    security: Security,
+    client: Client,
 }
 
 impl Endpoint {
@@ -40,23 +45,26 @@ impl Endpoint {
             ));
         }
         let malformed = || invalid(format!("{url:?} is not one http:// or https:// URL"));
-        let uri: Uri = trim(url).trim_matches(['"', '\'']).parse().map_err(|_| malformed())?;
-        let default_port = match uri.scheme_str() {
-            Some("http") => 80,
-            Some("https") => tls.set("security.protocol", "SSL").map(|()| 443)?,
+        let url = Url::parse(trim(url).trim_matches(['"', '\''])).map_err(|_| malformed())?;
+        match url.scheme() {
+            "http" => {}
+            "https" => tls.set("security.protocol", "SSL")?,
             _ => return Err(malformed()),
-        };
-        let authority = uri.authority().ok_or_else(malformed)?;
-        let port = match authority.as_str().strip_prefix(authority.host()) {
-            Some("") => default_port,
-            _ => authority.port_u16().ok_or_else(malformed)?,
-        };
+        }
+        let (host, port) = url.host_str().zip(url.port_or_known_default()).ok_or_else(malformed)?;
+        // Schemas are fetched rarely, and a kept connection would belong to the runtime that has opened it.
+        let client = Client::builder()
+            .tls_backend_preconfigured(Security::new(&tls, None)?.tls_config())
+            .redirect(Policy::none())
+            .no_proxy()
+            .http1_only()
+            .pool_max_idle_per_host(0)
+            .build();
         Ok(Self {
-            address: Address::advertised(authority.host(), port.into()).map_err(|_| malformed())?,
-            authority: authority.to_string(),
-            prefix: uri.path().trim_end_matches('/').to_owned(),
+            address: Address::advertised(host, port.into()).map_err(|_| malformed())?,
+            base: url.origin().ascii_serialization() + url.path().trim_end_matches('/'),
             authorization,
-            security: Security::new(&tls, None)?,
+            client: client.map_err(|error| invalid("cannot set up HTTP").caused_by(error))?,
         })
     }
 
@@ -66,31 +74,28 @@ impl Endpoint {
         path: &str,
         body: Option<String>,
     ) -> Result<(StatusCode, Bytes), Error> {
-        let mut request = Request::builder()
-            .method(if body.is_some() { Method::POST } else { Method::GET })
-            .uri(format!("{}{path}", self.prefix))
-            .header(HOST, &self.authority)
-            .header(ACCEPT, MEDIA_TYPE)
-            .header(CONTENT_TYPE, MEDIA_TYPE);
+        let url = format!("{}{path}", self.base);
+        let mut request = match body {
+            Some(body) => self.client.post(url).header(CONTENT_TYPE, MEDIA_TYPE).body(body),
+            None => self.client.get(url),
+        };
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
-        let request = request.body(Full::new(Bytes::from(body.unwrap_or_default())));
-        let request =
-            request.map_err(|error| invalid("cannot build the request").caused_by(error))?;
+        let response = request.header(ACCEPT, MEDIA_TYPE).send().await;
+        let response =
+            response.map_err(|error| self.of_tls(&error).unwrap_or_else(|| self.broken(error)))?;
+        let status = response.status();
+        let body = Limited::new(Body::from(response), BODY_BYTES_MAX).collect().await;
+        Ok((status, body.map_err(|error| self.broken(error))?.to_bytes()))
+    }
 
-        let socket = TcpStream::connect((&*self.address.host, self.address.port)).await;
-        let socket = Box::new(socket.map_err(|error| self.broken(error))?);
-        let stream = TokioIo::new(self.security.encrypt(&self.address, socket).await?);
-        let opened = hyper::client::conn::http1::handshake(stream).await;
-        let (mut sender, connection) = opened.map_err(|error| self.broken(error))?;
-        // This future owns the sender, and dropping the sender closes the connection.
-        let response = async move {
-            let (head, body) = sender.send_request(request).await?.into_parts();
-            Ok((head.status, Limited::new(body, BODY_BYTES_MAX).collect().await?.to_bytes()))
-        };
-        let (response, _): (Result<_, Cause>, _) = tokio::join!(response, connection);
-        response.map_err(|error| self.broken(error))
+    /// The error of TLS is within one I/O error, or within two.
+    fn of_tls(&self, error: &reqwest::Error) -> Option<Error> {
+        let mut causes = iter::successors(error.source(), |&cause| cause.source());
+        let outer = causes.find_map(|cause| cause.downcast_ref::<io::Error>())?;
+        let inner = outer.get_ref().and_then(|inner| inner.downcast_ref());
+        tls_error(&self.address, inner.unwrap_or(outer))
     }
 
     fn broken(&self, cause: impl Into<Cause>) -> Error {
@@ -103,12 +108,5 @@ type Cause = Box<dyn std::error::Error + Send + Sync>;
 
 /// `text` as one segment of a path (RFC 3986).
 pub(super) fn segment(text: &str) -> String {
-    let encoded = text.bytes().map(|byte| {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            char::from(byte).to_string()
-        } else {
-            format!("%{byte:02X}")
-        }
-    });
-    encoded.collect()
+    utf8_percent_encode(text, ESCAPED).to_string()
 }

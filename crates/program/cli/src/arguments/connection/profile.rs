@@ -42,6 +42,8 @@ pub(crate) struct Profile {
     pub(super) issuer_ca: Option<PathBuf>,
     #[serde(alias = "client-id")]
     pub(super) client_id: Option<String>,
+    #[serde(alias = "client-secret-file")]
+    pub(super) client_secret_file: Option<PathBuf>,
     pub(super) scopes: Option<Vec<String>>,
     pub(super) token_kind: Option<TokenKind>,
     /// What those keys amount to, once the profile is loaded.
@@ -77,8 +79,13 @@ impl Profiles {
     }
 
     fn account(&self, name: &str, profile: &Profile) -> Result<Option<Account>, &'static str> {
-        let Profile { issuer, issuer_ca, client_id, scopes, token_kind, .. } = profile.clone();
-        let has_details = issuer_ca.is_some() || scopes.is_some() || token_kind.is_some();
+        let Profile {
+            issuer, issuer_ca, client_id, client_secret_file, scopes, token_kind, ..
+        } = profile.clone();
+        let has_details = issuer_ca.is_some()
+            || client_secret_file.is_some()
+            || scopes.is_some()
+            || token_kind.is_some();
         let (issuer, client_id) = match (issuer, client_id) {
             (None, None) if !has_details => return Ok(None),
             (Some(issuer), Some(client_id)) => (issuer, client_id),
@@ -99,6 +106,7 @@ impl Profiles {
             issuer,
             issuer_ca,
             client_id,
+            client_secret_file,
             scopes: scopes.unwrap_or_else(|| SCOPES.map(str::to_owned).into()),
             token: token_kind.unwrap_or_default(),
         }))
@@ -181,8 +189,13 @@ impl Profile {
 
     /// A path may start with `~/`. A relative one starts at the file's folder, so that a profile works from any directory.
     pub(super) fn anchored(mut self, folder: &Path, home: Option<&Path>) -> Self {
-        let Self { ca, cert, key, password_file, token_file, issuer_ca, .. } = &mut self;
-        for path in [ca, cert, key, password_file, token_file, issuer_ca].into_iter().flatten() {
+        let Self {
+            ca, cert, key, password_file, token_file, issuer_ca, client_secret_file, ..
+        } = &mut self;
+        for path in [ca, cert, key, password_file, token_file, issuer_ca, client_secret_file]
+            .into_iter()
+            .flatten()
+        {
             *path = match (path.strip_prefix("~"), home) {
                 (Ok(rest), Some(home)) => home.join(rest),
                 _ => folder.join(&*path),

@@ -1,6 +1,7 @@
 //! The tokens of `thalweg login`: one file for each profile, and their renewal while a command runs.
 //!
 //! A provider may accept each refresh token only once. So commands take turns under a lock, and each reads the file again when its turn comes.
+//! A provider may also end the login when a refresh token comes twice. So one that may be spent is not sent again while the token is valid.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -13,8 +14,10 @@ use std::{fmt, thread};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use thalweg_oidc::{Error, Grant, Https, Provider, Registration, TokenKind};
+use thalweg_oidc::{Error, Grant, Https, Provider, Registration, Renewal, TokenKind};
 use thalweg_settings::Secret;
+
+use super::read_secret;
 
 /// For a token whose provider names no lifetime.
 const LIFETIME: Duration = Duration::from_secs(300);
@@ -35,6 +38,7 @@ pub(crate) struct Account {
     pub(super) issuer: String,
     pub(super) issuer_ca: Option<PathBuf>,
     pub(super) client_id: String,
+    pub(super) client_secret_file: Option<PathBuf>,
     pub(super) scopes: Vec<String>,
     pub(super) token: TokenKind,
 }
@@ -50,6 +54,9 @@ pub(crate) struct Stored {
     /// Seconds since 1970, by this machine's clock.
     received: f64,
     lifetime: f64,
+    /// A refresh has brought no token, so the next one waits until this token has expired.
+    #[serde(default)]
+    is_renewal_put_off: bool,
 }
 
 /// A token that a thread keeps valid until the process ends.
@@ -59,7 +66,10 @@ pub(crate) struct Renewed(Arc<Mutex<Stored>>);
 impl Account {
     pub(crate) fn provider(&self) -> Result<Provider, String> {
         let Self { issuer, issuer_ca, client_id, scopes, token, .. } = self.clone();
-        let registration = Registration { issuer, client_id, client_secret: None, scopes, token };
+        let secret =
+            self.client_secret_file.as_ref().map(|it| read_secret("client_secret_file", it));
+        let client_secret = secret.transpose()?;
+        let registration = Registration { issuer, client_id, client_secret, scopes, token };
         let https = Https::new(issuer_ca).map_err(|error| format!("issuer_ca: {error}"))?;
         Ok(Provider { registration, https })
     }
@@ -67,13 +77,14 @@ impl Account {
     /// Stores a new login in place of any other.
     pub(crate) fn store(&self, grant: &Grant) -> Result<(), String> {
         let _turn = self.turn()?;
-        replace(&self.file, &self.stored(grant, None))
+        replace(&self.file, &self.stored(grant, None, now()))
     }
 
-    /// The provider that gave this login, even if the profile names another one by now.
+    /// The provider that gave this login, even if the profile names another one by now. It does not get that other one's secret.
     pub(crate) fn issuer_of(&self, stored: &Stored) -> Result<Provider, String> {
+        let client_secret_file = self.client_secret_file.clone().filter(|_| self.has_given(stored));
         let Stored { issuer, client_id, .. } = stored.clone();
-        Self { issuer, client_id, ..self.clone() }.provider()
+        Self { issuer, client_id, client_secret_file, ..self.clone() }.provider()
     }
 
     /// Deletes the login, but keeps its refresh token aside. Returns all logins whose refresh tokens are not revoked yet.
@@ -146,37 +157,63 @@ impl Account {
         }
         let (_turn, stored) = (self.turn()?, self.read()?);
         let refresh_token = match &stored.refresh_token {
-            Some(token) if stored.used() >= used_max => token,
+            Some(token) if stored.is_due(used_max) => token,
             _ if stored.used() < 1.0 => return Ok(stored),
             _ => return Err(self.advice("the token has expired, and came without a refresh token")),
         };
         let provider = self.provider()?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let refresh = async { provider.discover().await?.refresh(refresh_token).await };
-        match runtime.map_err(|error| error.to_string())?.block_on(refresh) {
-            Ok(grant) => {
-                let renewed = self.stored(&grant, stored.refresh_token.clone());
+        let runtime = runtime.map_err(|error| error.to_string())?;
+        let provider = match runtime.block_on(provider.discover()) {
+            Ok(provider) => provider,
+            Err(error) => return stored.unless_expired(&error),
+        };
+        // It is written first, because this process may end before the answer comes.
+        let mut put_off = Stored { is_renewal_put_off: true, ..stored.clone() };
+        replace(&self.file, &put_off)?;
+        let asked = now();
+        match runtime.block_on(provider.refresh(refresh_token)) {
+            Ok(Renewal::Granted(grant)) => {
+                let renewed = self.stored(&grant, put_off.refresh_token, asked);
                 replace(&self.file, &renewed).map(|()| renewed)
             }
-            Err(error @ Error::Refused { .. }) => {
-                Err(self.advice(&format!("the login has ended: {error}")))
+            Ok(Renewal::Lacking { refresh_token, error }) => {
+                put_off.refresh_token = exposed(refresh_token.as_ref()).or(put_off.refresh_token);
+                replace(&self.file, &put_off)?;
+                put_off.unless_expired(&error).map_err(|why| self.advice(&why))
             }
-            Err(_) if stored.used() < 1.0 => Ok(stored),
-            Err(error) => Err(format!("cannot renew the token: {error}")),
+            Err(error @ Error::Refused { .. }) => {
+                replace(&self.file, &stored)?;
+                Err(self.advice(&format!("the login has ended: {}", explained(&error))))
+            }
+            Err(error @ Error::Busy { .. }) => {
+                replace(&self.file, &stored)?;
+                stored.unless_expired(&error)
+            }
+            Err(error) => put_off.unless_expired(&error),
         }
     }
 
     /// A provider that does not rotate refresh tokens sends no new one.
-    fn stored(&self, grant: &Grant, earlier_refresh_token: Option<String>) -> Stored {
-        let refresh_token = grant.refresh_token.as_ref().map(|it| it.expose().to_owned());
+    fn stored(
+        &self,
+        grant: &Grant,
+        earlier_refresh_token: Option<String>,
+        received: f64,
+    ) -> Stored {
         Stored {
             issuer: self.issuer.clone(),
             client_id: self.client_id.clone(),
             token: grant.token.expose().to_owned(),
-            refresh_token: refresh_token.or(earlier_refresh_token),
-            received: now(),
+            refresh_token: exposed(grant.refresh_token.as_ref()).or(earlier_refresh_token),
+            received,
             lifetime: grant.lifetime.unwrap_or(LIFETIME).as_secs_f64().max(1.0),
+            is_renewal_put_off: false,
         }
+    }
+
+    fn has_given(&self, stored: &Stored) -> bool {
+        (&stored.issuer, &stored.client_id) == (&self.issuer, &self.client_id)
     }
 
     fn read(&self) -> Result<Stored, String> {
@@ -188,7 +225,7 @@ impl Account {
             .ok()
             .filter(|it: &Stored| Secret::new(&it.token).is_ok());
         let stored = stored.ok_or_else(|| self.advice("the stored login is damaged"))?;
-        if (&stored.issuer, &stored.client_id) != (&self.issuer, &self.client_id) {
+        if !self.has_given(&stored) {
             return Err(self.advice("the stored login is for another issuer or client id"));
         }
         Ok(stored)
@@ -213,6 +250,18 @@ impl Stored {
     /// The part of the token's lifetime that has passed. After the clock was set back, the token counts as expired.
     fn used(&self) -> f64 {
         Some((now() - self.received) / self.lifetime).filter(|used| *used > -0.1).unwrap_or(1.0)
+    }
+
+    fn is_due(&self, used_max: f64) -> bool {
+        self.used() >= if self.is_renewal_put_off { 1.0 } else { used_max }
+    }
+
+    /// After a renewal that has failed with `error`.
+    fn unless_expired(self, error: &Error) -> Result<Self, String> {
+        match self.used() < 1.0 {
+            true => Ok(self),
+            false => Err(format!("cannot renew the token: {}", explained(error))),
+        }
     }
 }
 
@@ -239,6 +288,22 @@ impl PartialEq for Renewed {
 }
 
 impl Eq for Renewed {}
+
+/// With the keys of the profile that can cause it.
+pub(crate) fn explained(error: &Error) -> String {
+    let keys = match error {
+        Error::Untrusted { .. } => "issuer_ca",
+        Error::OtherIssuer { .. } => "issuer",
+        Error::Refused { code, .. } if code == "invalid_scope" => "scopes",
+        _ if error.blames_client() => "client_id and client_secret_file",
+        _ => return error.to_string(),
+    };
+    format!("{error}; check the profile's {keys}")
+}
+
+fn exposed(secret: Option<&Secret>) -> Option<String> {
+    secret.map(|it| it.expose().to_owned())
+}
 
 /// `None` if the file is missing or damaged.
 fn parsed<T: DeserializeOwned>(file: &Path) -> Result<Option<T>, String> {

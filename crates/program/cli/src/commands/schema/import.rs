@@ -64,7 +64,7 @@ pub(in crate::commands) async fn has_new_ids(
     arguments: &Import,
     last: Option<&Imported>,
 ) -> Result<bool, Failure> {
-    let foreign = &mut Foreign::new(arguments)?;
+    let foreign = &Foreign::new(arguments)?;
     let Some((id_max, id)) = last.and_then(|last| last.ids) else {
         let subjects = foreign.get::<Vec<String>>("/subjects?deleted=true&limit=1").await?;
         return Ok(subjects.is_none_or(|subjects| !subjects.is_empty()));
@@ -89,7 +89,7 @@ pub(in crate::commands) async fn import(
     is_quiet: bool,
 ) -> Result<Imported, Failure> {
     let (foreign, mut report) =
-        (&mut Foreign::new(arguments)?, Report { is_quiet, failures: Vec::new() });
+        (&Foreign::new(arguments)?, Report { is_quiet, failures: Vec::new() });
     let contents = Contents::read(foreign).await.map_err(|failure| match failure {
         Failure::Incomplete(why) => Failure::Incomplete(format!("{why}; nothing was changed")),
         other => other,

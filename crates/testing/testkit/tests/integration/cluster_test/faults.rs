@@ -88,7 +88,7 @@ fn stopped_coordinators_are_named(cluster: &Cluster) {
     let failure = r#"<failure message="coordinator: cannot find a coordinator within 8 s"#;
     assert_eq!(xml.matches(failure).count(), 4, "{xml}");
     // Two brokers are tested, and the load is skipped.
-    assert!(xml.contains(r#"tests="15" failures="4" errors="0" skipped="1""#), "{xml}");
+    assert!(xml.contains(r#"tests="15" skipped="1" errors="0" failures="4""#), "{xml}");
     assert!(said.ends_with("thalweg: 4 checks failed, at: coordinator\n"), "{said}");
     let host = cluster.http(Party::Broker(2)).ip();
     let down = format!("broker {} on {host} is down, and holds", cluster.id_of_broker(2));

@@ -1,5 +1,8 @@
 //! The results as JUnit XML, which CI systems show: one test case for each check.
 
+use std::time::Duration;
+
+use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite, XmlString};
 use thalweg_cluster_test::{Check, Report, Status};
 use thalweg_notation::hidden::is_hidden;
 
@@ -8,68 +11,45 @@ use super::table;
 const SUITE: &str = "thalweg cluster test";
 
 pub(super) fn document(report: &Report) -> String {
-    let totals = format!(
-        r#"name="{SUITE}" tests="{}" failures="{}" errors="0" skipped="{}" time="{}""#,
-        report.checks.len(),
-        report.count(Status::Failed),
-        report.count(Status::Skipped),
-        seconds(report.time_ms)
-    );
-    let mut lines = vec![
-        r#"<?xml version="1.0" encoding="UTF-8"?>"#.to_owned(),
-        "<testsuites>".to_owned(),
-        format!("  <testsuite {totals}>"),
-    ];
-    lines.extend(report.checks.iter().flat_map(case));
-    if let Some(load) = &report.load {
-        lines.push(format!("    <system-out>{}</system-out>", escaped(&table::verdict(load))));
-    }
-    if !report.warnings.is_empty() {
-        let warnings = escaped(&report.warnings.join("\n"));
-        lines.push(format!("    <system-err>{warnings}</system-err>"));
-    }
-    lines.join("\n") + "\n  </testsuite>\n</testsuites>\n"
+    let mut suite = TestSuite::new(SUITE);
+    suite.set_time(Duration::from_millis(report.time_ms));
+    suite.add_test_cases(report.checks.iter().map(case));
+    suite.system_out = report.load.as_ref().map(|load| visible(&table::verdict(load)));
+    suite.system_err = (!report.warnings.is_empty()).then(|| visible(&report.warnings.join("\n")));
+    let mut document = quick_junit::Report::new(SUITE);
+    document.add_test_suite(suite);
+    document.to_string().expect("it is written to memory")
 }
 
-fn case(check: &Check) -> Vec<String> {
-    let (name, time) = (escaped(&check.name), seconds(check.time_ms));
-    let mut lines =
-        vec![format!(r#"    <testcase classname="thalweg.cluster" name="{name}" time="{time}">"#)];
-    let detail = escaped(&table::detail(check));
-    let mut output = format!("services: {}", escaped(&check.services.join(", ")));
-    match check.status {
-        Status::Passed if detail.is_empty() => {}
-        Status::Passed => output += &format!("&#10;{detail}"),
-        Status::Failed => {
-            lines.push(format!(r#"      <failure message="{detail}">{detail}</failure>"#))
+fn case(check: &Check) -> TestCase {
+    let (detail, mut output) =
+        (table::detail(check), format!("services: {}", check.services.join(", ")));
+    let mut status = match check.status {
+        Status::Passed => TestCaseStatus::success(),
+        Status::Failed => TestCaseStatus::non_success(NonSuccessKind::Failure),
+        Status::Skipped => TestCaseStatus::skipped(),
+    };
+    // A success has no place for these.
+    status.set_message(visible(&detail)).set_description(visible(&detail));
+    if check.status == Status::Passed && !detail.is_empty() {
+        output += &format!("\n{detail}");
+    }
+    let mut case = TestCase::new(visible(&check.name), status);
+    case.set_classname("thalweg.cluster").set_time(Duration::from_millis(check.time_ms));
+    case.set_system_out(visible(&output));
+    case
+}
+
+/// The library would drop control characters, and write U+FFFE and U+FFFF although XML cannot hold them.
+fn visible(text: &str) -> XmlString {
+    let shown = text.chars().map(|it| match it {
+        '\n' => it.to_string(),
+        _ if is_hidden(it) || matches!(it, '\u{fffe}' | '\u{ffff}') => {
+            it.escape_default().to_string()
         }
-        Status::Skipped => lines.push(format!(r#"      <skipped message="{detail}"/>"#)),
-    }
-    lines.push(format!("      <system-out>{output}</system-out>"));
-    lines.push("    </testcase>".to_owned());
-    lines
-}
-
-fn seconds(ms: u64) -> String {
-    format!("{}.{:03}", ms / 1000, ms % 1000)
-}
-
-/// For an attribute or an element. XML cannot hold control characters even as references, so they are spelt out.
-fn escaped(text: &str) -> String {
-    let mut xml = String::with_capacity(text.len());
-    for character in text.chars() {
-        match character {
-            '&' => xml.push_str("&amp;"),
-            '<' => xml.push_str("&lt;"),
-            '>' => xml.push_str("&gt;"),
-            '"' => xml.push_str("&quot;"),
-            '\n' => xml.push_str("&#10;"),
-            '\u{fffe}' | '\u{ffff}' => xml.extend(character.escape_default()),
-            hidden if is_hidden(hidden) => xml.extend(hidden.escape_default()),
-            plain => xml.push(plain),
-        }
-    }
-    xml
+        _ => it.to_string(),
+    });
+    shown.collect::<String>().into()
 }
 
 #[cfg(test)]
@@ -91,9 +71,12 @@ mod tests {
         let xml =
             document(&Report { checks, warnings: vec![text.to_owned()], ..Report::default() });
 
+        // A line break is a reference only in an attribute.
         let escaped = r"&lt;/failure&gt;&quot;&amp;]]&gt;&#10;\u{0}\u{ffff}ä";
-        assert_eq!((xml.matches(escaped).count(), xml.matches('ä').count()), (11, 11), "{xml}");
-        assert!(xml.contains(r#"tests="3" failures="1" errors="0" skipped="1""#), "{xml}");
+        assert_eq!(xml.matches(escaped).count(), 5, "{xml}");
+        let xml = xml.replace('\n', "&#10;");
+        assert_eq!((xml.matches(escaped).count(), xml.matches('ä').count()), (12, 12), "{xml}");
+        assert!(xml.contains(r#"tests="3" skipped="1" errors="0" failures="1""#), "{xml}");
         assert!(xml.contains(r#"time="1.020""#), "{xml}");
     }
 }

@@ -13,13 +13,13 @@ use crate::client::{Failure, Server};
 
 struct Both<'a> {
     here: &'a Server,
-    there: &'a mut Foreign,
+    there: &'a Foreign,
     report: &'a mut Report,
 }
 
 pub(super) async fn run(
     server: &Server,
-    foreign: &mut Foreign,
+    foreign: &Foreign,
     contents: &Contents,
     copied: &[&Version],
     report: &mut Report,

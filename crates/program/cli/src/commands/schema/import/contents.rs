@@ -75,7 +75,7 @@ struct Aliased {
 }
 
 impl Contents {
-    pub(super) async fn read(foreign: &mut Foreign) -> Result<Self, Failure> {
+    pub(super) async fn read(foreign: &Foreign) -> Result<Self, Failure> {
         let (mut contents, mut bytes) = (Self::default(), 0);
         let subjects =
             pages::<String>(foreign, "/subjects?deleted=true").await?.ok_or_else(|| {
@@ -116,7 +116,7 @@ impl Contents {
         Ok(contents)
     }
 
-    async fn read_settings(&mut self, foreign: &mut Foreign, subject: &str) -> Result<(), Failure> {
+    async fn read_settings(&mut self, foreign: &Foreign, subject: &str) -> Result<(), Failure> {
         let path =
             |route| format!("/{route}/{}", encoded(subject)).trim_end_matches('/').to_owned();
         let config: Settings = foreign.get(&path("config")).await?.unwrap_or_default();
@@ -129,7 +129,7 @@ impl Contents {
 
 /// A registry may silently truncate a long list, and an old one ignores paging and sends everything.
 async fn pages<T: DeserializeOwned + Ord>(
-    foreign: &mut Foreign,
+    foreign: &Foreign,
     path: &str,
 ) -> Result<Option<BTreeSet<T>>, Failure> {
     let mut all = BTreeSet::new();

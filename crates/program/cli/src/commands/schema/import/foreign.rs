@@ -1,22 +1,12 @@
 //! Requests that only read another registry, over one connection. No redirect is followed, so a password goes only where it was meant to.
 
-use std::error::Error;
 use std::time::Duration;
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
-use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
-use hyper::http::uri::Authority;
-use hyper::{Method, Request, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use thalweg_tls::{Application, ClientFiles, Connector};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use thalweg_http_client::{Client, Connections, RequestBuilder, StatusCode, Url, exchange, header};
+use thalweg_settings::Secret;
 use tokio::time::timeout;
 
 use crate::arguments::connection::read_secret;
@@ -27,15 +17,11 @@ const RESPONSE_BYTES_MAX: usize = 64 << 20;
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(30);
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
-type Fault = Box<dyn Error + Send + Sync>;
-
 pub(super) struct Foreign {
-    authority: Authority,
-    /// Without a slash at its end.
-    base_path: String,
-    tls: Option<Connector>,
-    authorization: Option<String>,
-    connection: Option<SendRequest<Full<Bytes>>>,
+    client: Client,
+    base: Url,
+    /// The user and the password.
+    login: Option<(String, Secret)>,
 }
 
 /// A subject as a part of a path.
@@ -46,116 +32,71 @@ pub(super) fn encoded(subject: &str) -> String {
 impl Foreign {
     pub(super) fn new(arguments: &Import) -> Result<Self, Failure> {
         // The address is not repeated, because it may hold a password (S8).
-        let uri = arguments
-            .from
-            .trim()
-            .parse::<Uri>()
-            .ok()
-            .filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
-        let found = uri.and_then(|uri| {
-            Some((uri.authority().filter(|it| !it.as_str().contains('@'))?.clone(), uri))
-        });
+        let base = Url::parse(&arguments.from).ok().filter(|url| !url.authority().contains('@'));
+        let base = base.filter(|url| matches!(url.scheme(), "http" | "https"));
         let usage = "--from must be http://HOST:PORT or https://HOST:PORT; credentials go in --from-user and --from-password-file";
-        let (authority, uri) = found.ok_or_else(|| Failure::Usage(usage.to_owned()))?;
-        let files = ClientFiles { roots: arguments.from_ca.clone(), certificate_and_key: None };
-        let tls = (uri.scheme_str() == Some("https"))
-            .then(|| Connector::load(&files, Application::Http))
-            .transpose();
-        let login = arguments.from_user.as_ref().zip(arguments.from_password_file.as_ref()).map(
-            |(user, file)| {
-                let password = read_secret("--from-password-file", file).map_err(Failure::Usage)?;
-                Ok::<_, Failure>(format!(
-                    "Basic {}",
-                    BASE64_STANDARD.encode(format!("{user}:{}", password.expose()))
-                ))
-            },
-        );
-        Ok(Self {
-            authority,
-            base_path: uri.path().trim_end_matches('/').to_owned(),
-            tls: tls.map_err(|error| Failure::Usage(error.to_string()))?,
-            authorization: login.transpose()?,
-            connection: None,
-        })
+        let base = base.ok_or_else(|| Failure::Usage(usage.to_owned()))?;
+        let client = match base.scheme() {
+            "http" => thalweg_http_client::plain(Connections::Kept),
+            _ => thalweg_http_client::with_tls(arguments.from_ca.clone(), Connections::Kept)
+                .map_err(|error| Failure::Usage(error.to_string()))?,
+        };
+        let password = arguments.from_password_file.as_ref();
+        let password = password.map(|file| read_secret("--from-password-file", file)).transpose();
+        let login = arguments.from_user.clone().zip(password.map_err(Failure::Usage)?);
+        Ok(Self { client, base, login })
     }
 
     /// `None` for 404.
-    pub(super) async fn get<T: DeserializeOwned>(
-        &mut self,
-        path: &str,
-    ) -> Result<Option<T>, Failure> {
+    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Failure> {
         self.ask(path, None).await.map_err(Failure::Incomplete)
     }
 
     /// The request is a POST if there is a `question`.
     pub(super) async fn ask<T: DeserializeOwned>(
-        &mut self,
+        &self,
         path: &str,
         question: Option<Value>,
     ) -> Result<Option<T>, String> {
-        let question = question.map(|json| Bytes::from(json.to_string()));
         let asking = async {
+            // Such a part would be resolved, and the answer would be about something else.
+            if path.split(['/', '?']).any(|part| matches!(part, "." | "..")) {
+                return Err("no URL can name this subject".to_owned());
+            }
+            let send = || exchange(self.request(path, question.as_ref()), RESPONSE_BYTES_MAX);
             // The server may have closed the kept connection.
-            let (status, body) = match self.send(path, question.clone()).await {
+            let (status, body) = match send().await {
                 Ok(response) => response,
-                Err(_) => self.send(path, question).await?,
+                Err(_) => send().await.map_err(|error| error.to_string())?,
             };
             match status {
-                StatusCode::OK => Ok(Some(serde_json::from_slice(&body)?)),
+                StatusCode::OK => {
+                    serde_json::from_slice(&body).map(Some).map_err(|it| it.to_string())
+                }
                 StatusCode::NOT_FOUND => Ok(None),
-                _ => Err(Fault::from(format!("{status}: {:.200}", String::from_utf8_lossy(&body)))),
+                _ => Err(format!("{status}: {:.200}", String::from_utf8_lossy(&body))),
             }
         };
         let answer = timeout(REQUEST_TIME_MAX, asking)
             .await
             .unwrap_or_else(|_| Err("it does not respond".into()));
-        answer.map_err(|why| format!("cannot read {path} of {}: {why}", self.authority))
+        answer.map_err(|why| format!("cannot read {path} of {}: {why}", self.base.authority()))
     }
 
-    async fn send(
-        &mut self,
-        path: &str,
-        body: Option<Bytes>,
-    ) -> Result<(StatusCode, Bytes), Fault> {
-        let mut connection = match self.connection.take() {
-            Some(connection) => connection,
-            None => self.connect().await?,
+    fn request(&self, path: &str, question: Option<&Value>) -> RequestBuilder {
+        let (origin, base_path) = (self.base.origin().ascii_serialization(), self.base.path());
+        let url = format!("{origin}{}{path}", base_path.trim_end_matches('/'));
+        let request = match question.map(Value::to_string) {
+            Some(json) => {
+                self.client.post(url).header(header::CONTENT_TYPE, "application/json").body(json)
+            }
+            None => self.client.get(url),
         };
-        let mut request = Request::get(format!("{}{path}", self.base_path))
-            .header(HOST, self.authority.as_str())
-            .header(ACCEPT, "application/vnd.schemaregistry.v1+json, application/json");
-        if body.is_some() {
-            request = request.method(Method::POST).header(CONTENT_TYPE, "application/json");
-        }
-        if let Some(authorization) = &self.authorization {
-            request = request.header(AUTHORIZATION, authorization);
-        }
-        connection.ready().await?;
-        let (head, body) = connection
-            .send_request(request.body(Full::new(body.unwrap_or_default()))?)
-            .await?
-            .into_parts();
-        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes();
-        self.connection = Some(connection);
-        Ok((head.status, body))
-    }
-
-    async fn connect(&self) -> Result<SendRequest<Full<Bytes>>, Fault> {
-        let host = self.authority.host().trim_matches(['[', ']']);
-        let port =
-            self.authority.port_u16().or_else(|| self.tls.as_ref().map(|_| 443)).unwrap_or(80);
-        let socket = TcpStream::connect((host, port)).await?;
-        match &self.tls {
-            Some(tls) => speak_http(tls.connect(host, socket).await?).await,
-            None => speak_http(socket).await,
+        let request = request
+            .header(header::ACCEPT, "application/vnd.schemaregistry.v1+json, application/json");
+        match &self.login {
+            Some((user, password)) => request.basic_auth(user, Some(password.expose())),
+            None => request,
         }
     }
-}
-
-async fn speak_http(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-) -> Result<SendRequest<Full<Bytes>>, Fault> {
-    let (sender, connection) = handshake(TokioIo::new(stream)).await?;
-    tokio::spawn(connection);
-    Ok(sender)
 }
