@@ -12,6 +12,7 @@
 //! With [`Security`], the metrics and the reasons are only for clients that it admits. On any listener, [`Registry::guard_names`] decides who
 //! gets the series of topics and groups.
 
+mod guard;
 mod security;
 
 use std::io;
@@ -37,6 +38,7 @@ use tower::ServiceExt as _;
 use crate::exposition::Format;
 use crate::readiness::Readiness;
 use crate::registry::Registry;
+pub use guard::{Guard, Programs, Unwelcome};
 use security::Connections;
 pub use security::{Client, MayWatch, Security};
 

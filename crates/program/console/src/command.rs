@@ -1,8 +1,8 @@
 //! The command that does what a page does, quoted so that it is safe to paste into a shell.
 
-use std::fmt::{Display, Write as _};
+use std::fmt::Display;
 
-use maud::{Markup, Render, html};
+use maud::{Output, ToHtml, html};
 use thalweg_notation::hidden::is_hidden;
 
 use crate::html::widgets;
@@ -92,39 +92,29 @@ impl Command {
     }
 }
 
-impl Render for Command {
-    fn render(&self) -> Markup {
-        match self.line() {
+impl ToHtml for Command {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(match self.line() {
             Some(line) => {
                 html! { div.copyable { pre.command { code { (line) } } (widgets::copy_button(&line, "Copy")) } }
             }
             None => html! { p.quiet { "This is too long for a command, or has a NUL character." } },
-        }
+        });
     }
 }
 
-/// Quotes and backslashes stand outside the quotes, where all shells read them alike.
+/// `shlex` leaves hidden characters as they are, and a terminal would obey them. So they are spelt out between its parts.
 fn quoted(word: &str) -> Option<String> {
     if word.len() > WORD_BYTES_MAX || word.contains('\0') {
         return None;
     }
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._:@=/,+-".contains(&byte);
-    if !word.is_empty() && !word.starts_with('=') && word.bytes().all(is_plain) {
-        return Some(word.to_owned());
+    let (mut text, mut start) = (String::new(), 0);
+    for (at, hidden) in word.match_indices(is_hidden) {
+        text += &shlex::try_quote(&word[start..at]).ok()?;
+        text.extend(hidden.bytes().map(|byte| format!("$'\\x{byte:02x}'")));
+        start = at + hidden.len();
     }
-    let mut text = String::from("'");
-    for character in word.chars() {
-        match character {
-            '\'' | '\\' => write!(text, "'\\{character}'").ok()?,
-            _ if is_hidden(character) => {
-                for byte in character.to_string().bytes() {
-                    write!(text, "'$'\\x{byte:02x}''").ok()?;
-                }
-            }
-            _ => text.push(character),
-        }
-    }
-    Some(text + "'")
+    Some(text + &shlex::try_quote(&word[start..]).ok()?)
 }
 
 #[cfg(test)]

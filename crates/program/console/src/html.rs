@@ -9,21 +9,21 @@ pub(crate) mod tree;
 pub(crate) mod widgets;
 
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::problem::Problem;
 
 pub(crate) struct Page {
     pub(crate) title: String,
     /// Everything inside the `main` element.
-    pub(crate) content: Markup,
+    pub(crate) content: Html,
     pub(crate) status: StatusCode,
     /// Its elements marked `data-live` are kept current.
     pub(crate) is_live: bool,
 }
 
 impl Page {
-    pub(crate) fn new(title: impl Into<String>, content: Markup) -> Self {
+    pub(crate) fn new(title: impl Into<String>, content: Html) -> Self {
         Self { title: title.into(), content, status: StatusCode::OK, is_live: false }
     }
 

@@ -35,7 +35,7 @@ pub(crate) async fn identify(
     {
         return Ok((of_header(&shared.parts, client, token).await?, Credential::Header));
     }
-    let credential = match cookies::session(headers, shared.options).as_str() {
+    let credential = match cookies::session(headers, &shared.guard).as_str() {
         "" => Credential::None,
         session => match of_session(&shared.parts, client, session).await {
             Ok((identity, end)) if passes::is_session_void(shared, &identity.principal, end) => {

@@ -10,13 +10,14 @@
 //! page checks the user's permissions before it shows any of that. The console keeps no sessions, so any gateway can serve any request.
 //!
 //! `admission`, `identity` and `session` decide who may use it, and `sign_on` gets a token from an identity provider. `passes` ends a
-//! session at every gateway, and lets each form be sent once.
+//! session at every gateway, and lets each form be sent once. `handover` gives a large session to the browser in parts.
 
 mod admission;
 mod command;
 mod cookies;
 mod field;
 mod gateway;
+mod handover;
 mod html;
 mod identity;
 mod json;
@@ -45,6 +46,7 @@ use thalweg_login::Authenticator;
 use thalweg_metadata_feed::Feed;
 use thalweg_panics::essential;
 use thalweg_rpc::Routes;
+use thalweg_telemetry::ops::Guard;
 use tokio::sync::{Semaphore, watch};
 
 pub use sign_on::SignOn;
@@ -81,22 +83,9 @@ pub struct Parts {
     /// Only for making passes void. Every other change goes through `services`.
     pub controller: ControllerClient,
     pub clock: Arc<dyn Clock>,
-    /// The names under which a trusted network reaches this process.
-    pub host_names: Vec<String>,
     /// What `authenticator` compares tokens with. It serves only to explain a refusal.
     pub expectations: Expectations,
     pub sign_on: Option<SignOn>,
-}
-
-/// Who may use the console.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Options {
-    /// The HTTP listener uses TLS.
-    pub has_tls: bool,
-    /// Clients of this process must authenticate, so users of the console must too.
-    pub needs_identity: bool,
-    /// The operator has accepted open listeners, so other machines are trusted like this one.
-    pub trusts_network: bool,
 }
 
 /// A running console. Dropping it ends its survey and its streams.
@@ -107,7 +96,7 @@ pub struct Console {
 
 struct Shared {
     parts: Parts,
-    options: Options,
+    guard: Guard,
     survey: Survey,
     renderings: Semaphore,
     diagnoses: Semaphore,
@@ -122,11 +111,11 @@ struct Shared {
 
 impl Console {
     /// Must be called within a tokio runtime, which then runs the survey.
-    pub fn start(parts: Parts, options: Options) -> Self {
+    pub fn start(parts: Parts, guard: Guard) -> Self {
         let (sender, running) = watch::channel(());
         let shared = Arc::new(Shared {
             parts,
-            options,
+            guard,
             survey: Survey::default(),
             renderings: Semaphore::new(RENDERINGS_MAX),
             diagnoses: Semaphore::new(DIAGNOSES_MAX),

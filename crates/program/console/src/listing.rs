@@ -1,6 +1,6 @@
 //! The filter and the sort order of a long list, taken from the URL.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::html::widgets;
 use crate::visit::Visit;
@@ -45,7 +45,7 @@ impl<'a> Listing<'a> {
         }
     }
 
-    pub(crate) fn form(&self, example: &str) -> Markup {
+    pub(crate) fn form(&self, example: &str) -> Html {
         html! {
             form.inline role="search" action=(self.visit.address.route().path()) {
                 (widgets::hidden("sort", self.visit.text("sort"))) (widgets::hidden("reverse", self.visit.text("reverse")))
@@ -56,7 +56,7 @@ impl<'a> Listing<'a> {
     }
 
     /// A column's heading, as a link that sorts by it or turns its order round.
-    pub(crate) fn heading(&self, column: &str, is_number: bool) -> Markup {
+    pub(crate) fn heading(&self, column: &str, is_number: bool) -> Html {
         let is_current = self.visit.text("sort") == column;
         let reverse = if is_current && !self.is_reversed() { "yes" } else { "" };
         let address = self.visit.address.clone().without("after").without("skip");

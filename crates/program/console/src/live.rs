@@ -16,7 +16,6 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use futures_util::{Stream, StreamExt as _, stream};
 use http::{StatusCode, header};
-use maud::Markup;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::sleep;
 
@@ -59,7 +58,9 @@ pub(crate) fn stream(visit: Visit) -> Result<Response, Problem> {
         drop(permit);
     });
     let body = Body::from_stream(events.map(Ok::<_, !>));
-    Ok(([(header::CONTENT_TYPE, MEDIA_TYPE)], body).into_response())
+    // Without the second header, nginx holds events back until its buffer is full.
+    Ok(([(header::CONTENT_TYPE.as_str(), MEDIA_TYPE), ("x-accel-buffering", "no")], body)
+        .into_response())
 }
 
 /// Takes a permit for a response that stays open.
@@ -77,7 +78,7 @@ fn page(visit: Visit) -> impl Stream<Item = String> {
         // A session that has ended gets a refusal when the browser connects again.
         visit.shared.parts.authorizer.admit(&visit.caller).ok()?;
         let page = pages::show(&visit).await;
-        let next = if page.is_live { event("page", &page.content) } else { return None };
+        let next = if page.is_live { event("page", page.content) } else { return None };
         let text = if next == sent { COMMENT.to_owned() } else { next.clone() };
         Some((text, (visit, next)))
     });
@@ -90,14 +91,16 @@ fn tail(visit: Visit) -> impl Stream<Item = String> {
         sleep(tail.pause()).await;
         Some(match tail.next(&visit).await {
             Err(_) if visit.awaits_renewal() => return None,
-            Ok(items) if items.0.is_empty() => (COMMENT.to_owned(), Some((visit, tail))),
-            Ok(items) => (event("records", &items), Some((visit, tail))),
-            Err(problem) => (event("problem", &widgets::problem(&problem)), None),
+            Ok(items) => match items.into_string() {
+                items if items.is_empty() => (COMMENT.to_owned(), Some((visit, tail))),
+                items => (event("records", items), Some((visit, tail))),
+            },
+            Err(problem) => (event("problem", widgets::problem(&problem)), None),
         })
     })
 }
 
 /// As JSON, the markup has no line break that could end the event.
-fn event(name: &str, markup: &Markup) -> String {
-    format!("event: {name}\ndata: {}\n\n", serde_json::Value::from(markup.0.as_str()))
+fn event(name: &str, markup: impl Into<String>) -> String {
+    format!("event: {name}\ndata: {}\n\n", serde_json::Value::from(markup.into()))
 }

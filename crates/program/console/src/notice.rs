@@ -1,7 +1,7 @@
 //! The line that tells of a change, on the page that the user returns to. It travels in a cookie, so no link can put words on a page.
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
-use maud::{Markup, Render, html};
+use maud::{Output, ToHtml, html};
 
 use crate::html::text;
 use crate::route::Address;
@@ -30,13 +30,13 @@ impl Notice {
     }
 }
 
-impl Render for Notice {
-    fn render(&self) -> Markup {
-        html! {
+impl ToHtml for Notice {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(html! {
             p.done role="status" {
                 (text::name(&self.text))
                 @if let Some(link) = &self.link { " " a href=(link) { "See the result" } }
             }
-        }
+        });
     }
 }

@@ -96,7 +96,7 @@ pub(crate) async fn show(visit: &Visit) -> Page {
         Route::Clients => clients::show(visit).await,
         Route::Security => security::show(visit).await,
         Route::Audit => audit::show(visit).await,
-        Route::Login | Route::Logout => Ok(login::form(visit, None)),
+        Route::Login | Route::Logout | Route::Handover => Ok(login::form(visit, None)),
         Route::SignOn | Route::Callback => {
             Err(Problem::not_found("this gateway has no single sign-on; see gateway.sso.client_id"))
         }

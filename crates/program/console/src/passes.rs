@@ -129,7 +129,7 @@ fn is_current(visit: &Visit, pass: Pass) -> bool {
     (1..=AHEAD_MS_MAX).contains(&pass.end.ms_since(Timestamp(visit.now_ms())))
 }
 
-fn has_level(visit: &Visit) -> bool {
+pub(crate) fn has_level(visit: &Visit) -> bool {
     visit.shared.parts.feed.with_image(|image| image.feature_level(THALWEG_VERSION) >= PASS_LEVEL)
 }
 

@@ -40,6 +40,7 @@ pub(crate) enum Route {
     Logout,
     SignOn,
     Callback,
+    Handover,
     Change(Action),
 }
 
@@ -70,7 +71,7 @@ pub(crate) enum Action {
     DeleteQuota,
 }
 
-const PATHS: [(Route, &str); 56] = [
+const PATHS: [(Route, &str); 57] = [
     (Route::Cluster, "/"),
     (Route::Broker, "/broker"),
     (Route::Backups, "/backups"),
@@ -106,6 +107,7 @@ const PATHS: [(Route, &str); 56] = [
     (Route::Logout, "/logout"),
     (Route::SignOn, "/login/provider"),
     (Route::Callback, "/login/callback"),
+    (Route::Handover, "/login/continue"),
     (Route::Change(Action::CreateTopic), "/topic/create"),
     (Route::Change(Action::AddPartitions), "/topic/add-partitions"),
     (Route::Change(Action::ChangeConfig), "/topic/change-config"),
@@ -166,7 +168,7 @@ impl Route {
 
     /// Whether it begins or ends a session, and so is open to anybody.
     pub(crate) fn is_login(self) -> bool {
-        matches!(self, Self::Login | Self::Logout | Self::SignOn | Self::Callback)
+        matches!(self, Self::Login | Self::Logout | Self::SignOn | Self::Callback | Self::Handover)
     }
 
     /// The entry of the main navigation that it belongs to.

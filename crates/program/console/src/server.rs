@@ -22,7 +22,7 @@ use crate::pages::{self, Changed, download, late_form};
 use crate::problem::Problem;
 use crate::route::{Address, Route};
 use crate::visit::Visit;
-use crate::{Shared, admission, cookies, live};
+use crate::{Shared, admission, cookies, handover, live};
 
 /// The largest form: a record of about 1 MiB that is mostly plain text.
 const FORM_BYTES_MAX: usize = 2 << 20;
@@ -88,9 +88,8 @@ async fn respond(
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
-    let (connected, options) = (&client.connected, shared.options);
-    let needs_identity =
-        admission::needs_identity(options, &shared.parts.host_names, client, &head.headers)?;
+    let (connected, guard) = (&client.connected, &shared.guard);
+    let needs_identity = admission::needs_identity(guard, client, &head.headers)?;
     let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
     let address = Address::parse(path).ok_or_else(|| Problem::not_found("no such page"))?;
     let (identity, credential) = identity::identify(&shared, client, &head.headers).await?;
@@ -98,7 +97,7 @@ async fn respond(
     if let Some(session) = client.session.as_ref().filter(|_| is_known) {
         session.recognise();
     }
-    let sent = cookies::token(&head.headers, options);
+    let sent = cookies::token(&head.headers, guard);
     let caller = Arc::new(Caller { identity, ..Caller::clone(connected) });
     let mut visit = Visit {
         gateway: Gateway::new(&shared.parts, Arc::clone(&caller)),
@@ -106,11 +105,11 @@ async fn respond(
             .parts
             .sign_on
             .as_ref()
-            .and_then(|_| cookies::unused_logins(&head.headers, options)),
+            .and_then(|_| cookies::unused_logins(&head.headers, guard)),
         token: sent.map_or_else(cookies::new_token, str::to_owned),
         referrer: admission::referrer(&head.headers),
         is_update: wants_events(&head.headers),
-        shared,
+        shared: Arc::clone(&shared),
         caller,
         credential,
         address,
@@ -120,9 +119,9 @@ async fn respond(
     if must_log_in && (!is_login || visit.is_update) {
         // An open page can reload itself before the logout's own answer has deleted these cookies.
         let deleted = (visit.credential == Credential::LoggedOut).then(|| {
-            cookies::set_session("", options)
+            cookies::set_session([], guard)
                 .into_iter()
-                .chain([cookies::set_unused_logins(None, options)])
+                .chain([cookies::set_unused_logins(None, guard)])
         });
         let response = ask_to_log_in(&head, body, visit).await?;
         return Ok(with_cookies(deleted.into_iter().flatten(), response));
@@ -133,14 +132,14 @@ async fn respond(
     }
     let is_first_use = is_known && !is_login && visit.unused_logins > Some(0);
     let set = [
-        sent.is_none().then(|| cookies::set_token(&visit.token, options)),
-        is_first_use.then(|| cookies::set_unused_logins(Some(0), options)),
+        sent.is_none().then(|| cookies::set_token(&visit.token, guard)),
+        is_first_use.then(|| cookies::set_unused_logins(Some(0), guard)),
     ];
     Ok(with_cookies(set.into_iter().flatten(), dispatch(&head, visit).await?))
 }
 
 async fn dispatch(head: &Parts, visit: Visit) -> Result<Response, Problem> {
-    let options = visit.shared.options;
+    let guard = &visit.shared.guard;
     if let (&Method::GET, Some(sign_on)) = (&head.method, &visit.shared.parts.sign_on) {
         match visit.address.route() {
             Route::SignOn => return Ok(Box::pin(sign_on.begin(&visit, &head.headers)).await),
@@ -157,24 +156,27 @@ async fn dispatch(head: &Parts, visit: Visit) -> Result<Response, Problem> {
             return download::bytes(&visit).await;
         }
         Method::GET | Method::HEAD => pages::show(&visit).await,
+        Method::POST if visit.address.route() == Route::Handover => {
+            return Ok(handover::go_on(&visit, &head.headers));
+        }
         Method::POST => match carry_out(&visit).await {
             Changed::Shown(page) => page,
             Changed::Done(notice, address) => {
-                let set = [(header::SET_COOKIE, cookies::set_notice(Some(&notice), options))];
-                return Ok((set, redirect(&address)).into_response());
+                let set = cookies::set_notice(notice, &head.headers, guard);
+                return Ok(with_cookies([set], redirect(&address)));
             }
             Changed::Session(session, notice, address) => {
                 let unrenewed =
-                    visit.unused_logins.map(|_| cookies::set_unused_logins(None, options));
-                let set = cookies::set_session(&session, options).into_iter().chain(unrenewed);
-                let set = set.chain(notice.map(|it| cookies::set_notice(Some(&it), options)));
-                return Ok(with_cookies(set, redirect(&address)));
+                    visit.unused_logins.map(|_| cookies::set_unused_logins(None, guard));
+                let notice = notice.map(|it| cookies::set_notice(it, &head.headers, guard));
+                let response = handover::begin(&visit, &session, &address);
+                return Ok(with_cookies(unrenewed.into_iter().chain(notice), response));
             }
         },
         _ => return Ok(StatusCode::METHOD_NOT_ALLOWED.into_response()),
     };
-    let notice = cookies::notice(&head.headers, options);
-    let shown = notice.as_ref().map(|_| [(header::SET_COOKIE, cookies::set_notice(None, options))]);
+    let notice = cookies::notice(&head.headers, guard);
+    let shown = notice.as_ref().map(|_| [(header::SET_COOKIE, cookies::delete_notice(guard))]);
     let markup = layout::document(Some(&visit), notice.as_ref(), &page);
     Ok((shown, document(page.status, markup)).into_response())
 }
@@ -205,7 +207,7 @@ async fn read_form(
     visit: &mut Visit,
     bytes_max: usize,
 ) -> Result<(), Problem> {
-    admission::check_origin(&head.headers)?;
+    admission::check_origin(&visit.shared.guard, &head.headers)?;
     let form = timeout(FORM_TIME_MAX, to_bytes(body, bytes_max)).await.ok().and_then(Result::ok);
     let too_large =
         || Problem::input(format!("the form is incomplete or over {} KiB", bytes_max >> 10));
@@ -259,6 +261,7 @@ pub(crate) fn redirect(address: &Address) -> Response {
     (StatusCode::SEE_OTHER, [(header::LOCATION, address.to_string())]).into_response()
 }
 
-fn document(status: StatusCode, markup: maud::Markup) -> Response {
-    (status, [(header::CONTENT_TYPE, "text/html; charset=utf-8")], markup.0).into_response()
+fn document(status: StatusCode, markup: maud::Html) -> Response {
+    (status, [(header::CONTENT_TYPE, "text/html; charset=utf-8")], markup.into_string())
+        .into_response()
 }

@@ -12,20 +12,23 @@ use http::{HeaderMap, StatusCode, header};
 use thalweg_auth::token::TokenError;
 use thalweg_login::Failure;
 use thalweg_oidc::{Error, Provider, TokenKind, Verifier};
-use thalweg_types::Timestamp;
+use thalweg_types::{Identity, Timestamp};
 use tokio::sync::SemaphorePermit;
 
-use crate::cookies;
 use crate::identity::{self, Credential};
 use crate::pages::login;
 use crate::problem::Problem;
 use crate::route::Route;
 use crate::server::{self, with_cookies};
-use crate::session::SessionKey;
+use crate::session::{PART_BYTES_MAX, SessionKey, claimed_end};
 use crate::visit::Visit;
+use crate::{cookies, handover};
 
 /// After so many logins in a row without a page that has accepted the session, a message ends the loop.
 const UNUSED_LOGINS_MAX: u8 = 3;
+
+/// Tokens that end this close together come from windows that have renewed at the same time.
+const SAME_RENEWAL_MS_MAX: i64 = 10_000;
 
 const ASK: &str = "Try again. If that fails too, show this message to an administrator.";
 
@@ -50,7 +53,7 @@ impl SignOn {
 
     /// Sends the browser to the provider.
     pub(crate) async fn begin(&self, visit: &Visit, headers: &HeaderMap) -> Response {
-        let options = visit.shared.options;
+        let guard = &visit.shared.guard;
         if visit.unused_logins >= Some(UNUSED_LOGINS_MAX) {
             let cause = match &visit.credential {
                 Credential::EndedSession(failure) => failure.to_string(),
@@ -61,7 +64,7 @@ impl SignOn {
             );
             let problem = Problem::new(StatusCode::FORBIDDEN, what, ASK);
             return with_cookies(
-                [cookies::set_unused_logins(None, options)],
+                [cookies::set_unused_logins(None, guard)],
                 failed(visit, &problem),
             );
         }
@@ -75,7 +78,7 @@ impl SignOn {
         match url.await {
             Ok(url) => {
                 let next = login::next(visit.text("next"));
-                let set = cookies::begin_login(&verifier, &next, headers, options);
+                let set = cookies::begin_login(&verifier, &next, headers, guard);
                 with_cookies(
                     set,
                     (StatusCode::SEE_OTHER, [(header::LOCATION, url)]).into_response(),
@@ -87,38 +90,43 @@ impl SignOn {
 
     /// Answers the browser's return from the provider.
     pub(crate) async fn finish(&self, visit: &Visit, headers: &HeaderMap) -> Response {
-        let options = visit.shared.options;
+        let guard = &visit.shared.guard;
         // A forged callback changes nothing, not even the logins that this browser has begun.
-        let Some((verifier, next)) = cookies::login(visit.text("state"), headers, options) else {
+        let Some((verifier, next)) = cookies::login(visit.text("state"), headers, guard) else {
             let what = "this browser has not begun the login with this state, or that login is finished or over ten minutes old";
             let advice = "Allow cookies, and log in again.";
             return failed(visit, &Problem::new(StatusCode::FORBIDDEN, what, advice));
         };
-        let used = cookies::end_login(&verifier, options);
+        let used = cookies::end_login(&verifier, guard);
         match self.session(visit, &verifier, continued_end(visit, headers)).await {
             Ok(session) => {
                 let count = visit.unused_logins.unwrap_or(0).saturating_add(1);
-                let set = [used, cookies::set_unused_logins(Some(count), options)];
-                let set = set.into_iter().chain(cookies::set_session(&session, options));
-                with_cookies(set, server::redirect(&login::next(&next)))
+                let set = [used, cookies::set_unused_logins(Some(count), guard)];
+                let next = login::next(&next);
+                let response = match session {
+                    Some(session) => handover::begin(visit, &session, &next),
+                    None => server::redirect(&next),
+                };
+                with_cookies(set, response)
             }
             Err(problem) => {
                 let visit =
                     Visit { address: Route::Login.address().with("next", next), ..visit.clone() };
                 with_cookies(
-                    [used, cookies::set_unused_logins(None, options)],
+                    [used, cookies::set_unused_logins(None, guard)],
                     failed(&visit, &problem),
                 )
             }
         }
     }
 
+    /// `None` if the browser keeps the session that it has.
     async fn session(
         &self,
         visit: &Visit,
         verifier: &Verifier,
         end: Option<Timestamp>,
-    ) -> Result<String, Problem> {
+    ) -> Result<Option<String>, Problem> {
         self.provider.check_callback_issuer(visit.text("iss"))?;
         if !visit.text("error").is_empty() {
             return Err(Error::refused(visit.text("error"), visit.text("error_description")).into());
@@ -139,7 +147,15 @@ impl SignOn {
             };
             Problem::new(StatusCode::FORBIDDEN, identity::refusal(parts, token, &failure), advice)
         })?;
-        login::seal(visit, &ticket, end)
+        let session = login::seal(visit, &ticket, end)?;
+        // A browser has no session during a handover in parts. Windows that renew at the same time would take it from each other without end.
+        if session.len() > PART_BYTES_MAX && matches!(visit.credential, Credential::Session(_)) {
+            let new = parts.authenticator.redeem(&visit.caller, &ticket).await;
+            if new.is_ok_and(|new| is_as_good(&visit.caller.identity, &new)) {
+                return Ok(None);
+            }
+        }
+        Ok(Some(session))
     }
 
     fn callback_url(&self) -> String {
@@ -150,11 +166,16 @@ impl SignOn {
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         let status = match error {
-            Error::Unreachable { .. } => StatusCode::SERVICE_UNAVAILABLE,
+            Error::Unreachable { .. } | Error::Busy { .. } => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::FORBIDDEN,
         };
         let advice = match &error {
-            Error::Refused { code, .. } if code == "invalid_client" => {
+            Error::Untrusted { .. } => "An administrator must name its CA in sasl.token.ca_file.",
+            Error::OtherIssuer { .. } => "An administrator must check sasl.token.issuer.",
+            Error::Refused { code, .. } if code == "invalid_scope" => {
+                "An administrator must correct gateway.sso.scopes."
+            }
+            _ if error.blames_client() => {
                 "An administrator must correct gateway.sso.client_id or gateway.sso.client_secret."
             }
             _ => ASK,
@@ -166,15 +187,22 @@ impl From<Error> for Problem {
 /// A new token continues the browser's session. Otherwise windows that renew it at the same time would each get their own, and a logout
 /// would end only one.
 fn continued_end(visit: &Visit, headers: &HeaderMap) -> Option<Timestamp> {
+    let (parts, session) = (&visit.shared.parts, cookies::session(headers, &visit.shared.guard));
     match visit.credential {
         Credential::Session(end) => Some(end),
         Credential::EndedSession(Failure::Token(TokenError::Expired)) => {
-            let (parts, session) =
-                (&visit.shared.parts, cookies::session(headers, visit.shared.options));
             SessionKey::of(&parts.feed).open(&session, parts.clock.now()).map(|(_, end)| end)
         }
+        // Another window may be in the middle of its handover.
+        Credential::EndedSession(Failure::Malformed(_)) => claimed_end(&session, parts.clock.now()),
         _ => None,
     }
+}
+
+fn is_as_good(held: &Identity, new: &Identity) -> bool {
+    let gain_ms = new.end.zip(held.end).map(|(new, held)| new.ms_since(held));
+    (&held.principal, &held.groups) == (&new.principal, &new.groups)
+        && gain_ms.is_some_and(|ms| (0..=SAME_RENEWAL_MS_MAX).contains(&ms))
 }
 
 fn turn(visit: &Visit) -> Result<SemaphorePermit<'_>, Problem> {

@@ -33,6 +33,7 @@ use thalweg_kafka::faults::Faults;
 use thalweg_login::Authenticator;
 use thalweg_metadata_feed::Feed;
 use thalweg_rpc::GrpcService;
+use thalweg_telemetry::ops::Guard;
 
 use limits::Limits;
 
@@ -51,18 +52,7 @@ pub struct Options {
     /// Records and gRPC calls are served.
     pub serves_calls: bool,
     pub serves_registry: bool,
-    /// The HTTP listener uses TLS.
-    pub has_tls: bool,
-    /// Clients of this process must authenticate.
-    pub needs_identity: bool,
-    /// The operator has accepted open listeners, so other machines are trusted like this one.
-    pub trusts_network: bool,
-    /// Other machines may connect without TLS.
-    pub serves_network_in_cleartext: bool,
-    /// The names under which a trusted network reaches this process.
-    pub host_names: Vec<String>,
-    /// The web sites whose pages may call it.
-    pub origins: Vec<String>,
+    pub guard: Guard,
     /// Requests at a time, and event streams at a time.
     pub requests_max: usize,
     /// The bodies of all requests together. Each is in memory about four times on its way to the brokers.

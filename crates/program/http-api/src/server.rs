@@ -73,7 +73,7 @@ pub(crate) async fn answer(
     };
     let headers = response.headers_mut();
     headers.extend(HEADERS.map(|(name, value)| (name, HeaderValue::from_static(value))));
-    cors::allow(&shared.options, &head.headers, headers);
+    cors::allow(&shared.options.guard, &head.headers, headers);
     response
 }
 
@@ -85,12 +85,11 @@ async fn respond(
     body: Body,
     close_flag: Option<CloseFlag>,
 ) -> Result<Response, Problem> {
-    cors::check_site(&shared.options, head)?;
+    cors::check_site(&shared.options.guard, head)?;
     if head.method == Method::OPTIONS {
         return Ok(cors::preflight(&head.headers));
     }
-    admission::check_connection(&shared.options, client, &head.headers)?;
-    let needs_identity = admission::needs_identity(&shared.options, client, &head.headers);
+    let needs_identity = admission::needs_identity(&shared.options.guard, client, &head.headers)?;
     let Some(parts) = shared.parts.get() else {
         let error = Error::new(ErrorCode::BrokerNotAvailable, "this gateway is starting");
         return Err(Error { retriable: true, ..error.not_applied() }.into());

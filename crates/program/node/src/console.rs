@@ -2,12 +2,13 @@
 
 use std::error::Error;
 
-use thalweg_console::{Console, Options, Parts, SignOn};
+use thalweg_console::{Console, Parts, SignOn};
 use thalweg_controller_client::ControllerClient;
 use thalweg_gateway::GatewayHandle;
 use thalweg_metadata_feed::Feed;
 use thalweg_oidc::{Https, Provider, Registration, TokenKind};
 use thalweg_settings::{OpenListeners, Protocol, SecretSource, Service, Settings};
+use thalweg_telemetry::ops::Guard;
 
 use super::error::StartError;
 use super::logins;
@@ -33,11 +34,10 @@ pub(super) fn start(
         feed: feed.clone(),
         controller,
         clock: machine.clock.clone(),
-        host_names: host_names(settings, machine.service),
         expectations: logins::expectations(&settings.sasl.token),
         sign_on: sign_on(settings)?,
     };
-    let console = Console::start(parts, options(settings));
+    let console = Console::start(parts, guard(settings, machine.service));
     operations.listener().mount(console.router());
     let scheme = if settings.operations.protocol.has_tls() { "https" } else { "http" };
     let url = format!("{scheme}://{}/", operations.listener().local_address());
@@ -69,21 +69,23 @@ fn sign_on(settings: &Settings) -> Result<Option<SignOn>, StartError> {
     }))
 }
 
-/// The hosts that this process advertises to Kafka clients. The operator chose them, so no other site controls them.
-pub(super) fn host_names(settings: &Settings, service: Service) -> Vec<String> {
-    settings.kafka_listeners(service).into_iter().map(|it| it.advertised_host).collect()
-}
-
 /// The console calls the gRPC services, so it must not be easier to reach than their own listener.
-pub(super) fn options(settings: &Settings) -> Options {
+pub(super) fn guard(settings: &Settings, service: Service) -> Guard {
     let (grpc, http) = (&settings.gateway.grpc, settings.operations.protocol);
     let needs_certificate =
         grpc.protocol == Protocol::Ssl && settings.tls.is_client_certificate_required;
-    Options {
+    Guard {
         has_tls: http.has_tls(),
         needs_identity: http.has_sasl() || grpc.protocol.has_sasl() || needs_certificate,
         trusts_network: settings.security.open == OpenListeners::Accept
             && !grpc.address.ip().to_canonical().is_loopback(),
+        // The operator chose the hosts that are advertised to Kafka clients, so no other site controls them.
+        host_names: settings
+            .kafka_listeners(service)
+            .into_iter()
+            .map(|it| it.advertised_host)
+            .collect(),
+        programs: None,
     }
 }
 
@@ -93,11 +95,11 @@ mod tests {
 
     use super::*;
 
-    fn options_with(flags: &[(&'static str, &str)]) -> Options {
+    fn guard_with(flags: &[(&'static str, &str)]) -> Guard {
         let set = |layers: Layers, (key, value): &(&'static str, &str)| {
             layers.flag(key, key, Some(*value))
         };
-        options(
+        guard(
             &[("standalone.data_dir", "data")]
                 .iter()
                 .chain(flags)
@@ -105,15 +107,16 @@ mod tests {
                 .load(Service::Standalone)
                 .unwrap()
                 .settings,
+            Service::Standalone,
         )
     }
 
     #[test]
     fn the_console_is_no_way_around_the_grpc_listener() {
-        assert!(!options_with(&[]).needs_identity);
-        assert!(options_with(&[("gateway.grpc.protocol", "SASL_PLAINTEXT")]).needs_identity);
+        assert!(!guard_with(&[]).needs_identity);
+        assert!(guard_with(&[("gateway.grpc.protocol", "SASL_PLAINTEXT")]).needs_identity);
         let accept = ("security.open", "accept");
-        assert!(!options_with(&[accept]).trusts_network);
-        assert!(options_with(&[accept, ("gateway.grpc.address", "0.0.0.0:1")]).trusts_network);
+        assert!(!guard_with(&[accept]).trusts_network);
+        assert!(guard_with(&[accept, ("gateway.grpc.address", "0.0.0.0:1")]).trusts_network);
     }
 }

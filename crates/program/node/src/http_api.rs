@@ -4,6 +4,7 @@ use thalweg_gateway::GatewayHandle;
 use thalweg_http_api::{HttpApi, Options, Parts};
 use thalweg_metadata_feed::Feed;
 use thalweg_settings::{Service, Settings};
+use thalweg_telemetry::ops::{Guard, Programs};
 
 use super::console;
 use super::gateway_memory::Shares;
@@ -12,17 +13,16 @@ use super::operations::Operations;
 
 /// `None` if the process has no gateway, or if it is switched off. Like the console, it must not be easier to reach than gRPC.
 pub(super) fn new(settings: &Settings, machine: &Machine) -> Option<HttpApi> {
-    let (gateway, like_console) = (&settings.gateway, console::options(settings));
+    let (gateway, like_console) = (&settings.gateway, console::guard(settings, machine.service));
+    let programs = Programs {
+        serves_network_in_cleartext: !gateway.grpc.protocol.has_tls()
+            && (like_console.trusts_network || settings.operations.protocol.has_sasl()),
+        origins: gateway.http.origins.clone(),
+    };
     let options = Options {
         serves_calls: gateway.http.enabled,
         serves_registry: gateway.registry,
-        has_tls: like_console.has_tls,
-        needs_identity: like_console.needs_identity,
-        trusts_network: like_console.trusts_network,
-        serves_network_in_cleartext: !gateway.grpc.protocol.has_tls()
-            && (like_console.trusts_network || settings.operations.protocol.has_sasl()),
-        host_names: console::host_names(settings, machine.service),
-        origins: gateway.http.origins.clone(),
+        guard: Guard { programs: Some(programs), ..like_console },
         faults: machine.faults.clone(),
         requests_max: gateway.http.requests_max,
         body_bytes_max: Shares::of(settings, machine.service).http_bodies,

@@ -38,3 +38,7 @@ addEventListener("pageshow", () => {
 
 hideOutdatedPreview();
 
+
+// A large session takes several answers. Without the script, the person presses the button.
+const handover = document.getElementById("handover");
+if (handover instanceof HTMLFormElement) handover.requestSubmit();

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_notation::amounts;
 
 use super::text;
@@ -26,7 +26,7 @@ pub(crate) enum Unit {
 }
 
 /// A name and a unit for each of a point's first values.
-pub(crate) fn charts(lines: &[(&str, Unit)], points: &[Point]) -> Markup {
+pub(crate) fn charts(lines: &[(&str, Unit)], points: &[Point]) -> Html {
     html! { div.charts { @for (index, line) in lines.iter().enumerate() { (chart(*line, points, index, None)) } } }
 }
 
@@ -36,7 +36,7 @@ pub(crate) fn chart(
     points: &[Point],
     index: usize,
     forecast: Option<f64>,
-) -> Markup {
+) -> Html {
     let [start_ms, end_ms] =
         [points.first(), points.last()].map(|it| it.map_or(0, |it| it.time_ms));
     let span_ms = (((end_ms - start_ms) / SPAN_MS_MIN + 1) * SPAN_MS_MIN).min(HISTORY_MS) as f64;
@@ -123,16 +123,20 @@ mod tests {
 
     #[test]
     fn the_line_ends_at_the_right_and_breaks_where_nothing_is_known() {
-        let markup = chart(LAG, &points(), 0, None).0;
+        let markup = chart(LAG, &points(), 0, None).into_string();
         assert!(markup.contains(r#"d="M360 100h0L480 12M720 75h0""#), "{markup}");
         assert!(markup.contains("<span>8 k</span><span>4 k</span><span>0</span>"), "{markup}");
         assert!(markup.contains("Lag since 1 min ago: peak 7,000 records"), "{markup}");
-        assert!(chart(LAG, &[], 0, Some(1.0)).0.contains("no data yet"));
+        assert!(chart(LAG, &[], 0, Some(1.0)).into_string().contains("no data yet"));
     }
 
     #[test]
     fn a_forecast_ends_at_zero_or_at_the_edge() {
-        assert!(chart(LAG, &points(), 0, Some(-200.0)).0.contains(r#"d="M540 75L630 100""#));
-        assert!(chart(LAG, &points(), 0, Some(900.0)).0.contains(r#"d="M540 90L720 0""#));
+        assert!(
+            chart(LAG, &points(), 0, Some(-200.0)).into_string().contains(r#"d="M540 75L630 100""#)
+        );
+        assert!(
+            chart(LAG, &points(), 0, Some(900.0)).into_string().contains(r#"d="M540 90L720 0""#)
+        );
     }
 }

@@ -1,13 +1,13 @@
 //! Findings, with links to the topics and brokers that they name, and with commands to copy.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_doctor::{Finding, Severity};
 
 use super::text;
 use super::widgets::{self, Tone, badge};
 use crate::route::Route;
 
-pub(crate) fn of_doctor(finding: &Finding) -> Markup {
+pub(crate) fn of_doctor(finding: &Finding) -> Html {
     let badge = match finding.severity {
         Severity::Error => badge(Tone::Bad, "Error"),
         Severity::Warning => badge(Tone::Warning, "Warning"),
@@ -21,7 +21,7 @@ pub(crate) fn of_doctor(finding: &Finding) -> Markup {
 }
 
 /// For text that may hold a name which a client has chosen. Such a name could pose as a command, so none is offered.
-pub(crate) fn plain(badge: Markup, what: &str, advice: &str) -> Markup {
+pub(crate) fn plain(badge: Html, what: &str, advice: &str) -> Html {
     html! {
         li { (badge) div { p { (text::sentence(what)) } @if !advice.is_empty() { p.quiet { (text::sentence(advice)) } } } }
     }
@@ -31,7 +31,7 @@ pub(crate) fn names_broker(finding: &Finding, id: i32) -> bool {
     words(&finding.what).any(|(_, _, broker)| broker == Some(id))
 }
 
-fn linked(finding: &Finding) -> Markup {
+fn linked(finding: &Finding) -> Html {
     let all: Vec<_> = words(&finding.what).collect();
     let topic_of = |word: &str| {
         let is_partition =
@@ -70,7 +70,7 @@ fn words(what: &str) -> impl Iterator<Item = (&str, &str, Option<i32>)> {
 }
 
 /// Backticks enclose commands, so the names in the advice must have none. Those of topics cannot.
-pub(crate) fn with_commands(advice: &str) -> Markup {
+pub(crate) fn with_commands(advice: &str) -> Html {
     html! {
         @for (index, part) in advice.split('`').enumerate() {
             @match index {
@@ -93,8 +93,10 @@ mod tests {
         let topics = ["one", "a-1"].map(str::to_owned).into();
         let finding = Finding { topics, ..Finding::error("x", what, "run `thalweg doctor`") };
         let expected = r#"Brokers <a href="/broker?broker=4">4</a>, <a href="/broker?broker=5">5</a> and 3 more have one replica of 7 partitions: <a href="/topic?topic=one">one</a>, <a href="/topic?topic=a-1">a-1:0</a>, &lt;b&gt;."#;
-        assert_eq!(linked(&finding).0, expected);
+        assert_eq!(linked(&finding).into_string(), expected);
         assert!(names_broker(&finding, 5) && !names_broker(&finding, 3));
-        assert!(of_doctor(&finding).0.contains("Run <code>thalweg doctor</code> <button"));
+        assert!(
+            of_doctor(&finding).into_string().contains("Run <code>thalweg doctor</code> <button")
+        );
     }
 }

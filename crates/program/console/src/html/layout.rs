@@ -1,6 +1,6 @@
 //! The frame around every page: head, navigation and user.
 
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use thalweg_metadata_core::access::AUDIT_TOPIC;
 use thalweg_types::Proof;
 use thalweg_types::access::{Operation, Right};
@@ -32,7 +32,7 @@ const SECTIONS: [(Route, &str, Option<Right<'static>>); 12] = [
 ];
 
 /// Without a `visit`, the request was turned away before its user was known.
-pub(crate) fn document(visit: Option<&Visit>, notice: Option<&Notice>, page: &Page) -> Markup {
+pub(crate) fn document(visit: Option<&Visit>, notice: Option<&Notice>, page: &Page) -> Html {
     let mut sections = SECTIONS.to_vec();
     sections.retain(|(.., right)| right.is_none_or(|right| visit.is_some_and(|it| it.may(right))));
     sections.dedup_by_key(|(route, ..)| *route);
@@ -73,7 +73,7 @@ pub(crate) fn document(visit: Option<&Visit>, notice: Option<&Notice>, page: &Pa
     }
 }
 
-fn user(visit: &Visit) -> Markup {
+fn user(visit: &Visit) -> Html {
     let identity = &visit.caller.identity;
     let name = text::name(identity.principal.strip_prefix("User:").unwrap_or(&identity.principal));
     let has_users = || visit.shared.parts.feed.with_image(|image| image.users().next().is_some());

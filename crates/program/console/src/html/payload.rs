@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::de::IgnoredAny;
 use thalweg_notation::amounts;
 use thalweg_proto::consumer::v1::{Decoded, FoundRecord};
@@ -97,7 +97,7 @@ impl Payload {
 }
 
 /// One line, for a list. If it contains `wanted` in any letter case, the line shows that part, and marks it.
-pub(crate) fn line(payload: Option<&Payload>, wanted: &str) -> Markup {
+pub(crate) fn line(payload: Option<&Payload>, wanted: &str) -> Html {
     let Some(payload) = payload.filter(|payload| payload.length > 0) else {
         return nothing(payload);
     };
@@ -141,7 +141,7 @@ pub(crate) fn block(
     part: Part,
     tree: &mut Tree<'_>,
     is_raw: bool,
-) -> Markup {
+) -> Html {
     let Some(payload) = payload.filter(|payload| payload.length > 0) else {
         return nothing(payload);
     };
@@ -165,11 +165,11 @@ pub(crate) fn block(
 }
 
 /// Nothing, if the text was cut.
-pub(crate) fn copy_button(payload: &Payload, label: &str) -> Markup {
+pub(crate) fn copy_button(payload: &Payload, label: &str) -> Html {
     payload.readable().1.whole_text().map(|it| widgets::copy_button(it, label)).unwrap_or_default()
 }
 
-fn nothing(payload: Option<&Payload>) -> Markup {
+fn nothing(payload: Option<&Payload>) -> Html {
     html! { span.quiet { @if payload.is_some() { "empty" } @else { "null" } } }
 }
 
@@ -195,13 +195,14 @@ mod tests {
     use super::*;
 
     fn shown(bytes: &[u8], bytes_max: usize) -> String {
-        block(Some(&Payload::cut(bytes, bytes_max)), Part::Value, &mut Tree::new(&[]), false).0
+        block(Some(&Payload::cut(bytes, bytes_max)), Part::Value, &mut Tree::new(&[]), false)
+            .into_string()
     }
 
     #[test]
     fn a_line_shows_the_match_wherever_it_is() {
         let text = format!("{} lives in Zürich.", "x".repeat(300));
-        let markup = line(Some(&Payload::cut(text.as_bytes(), 1000)), "ZÜR").0;
+        let markup = line(Some(&Payload::cut(text.as_bytes(), 1000)), "ZÜR").into_string();
         assert_eq!(markup, "<code>…xxx lives in <mark><bdi>Zür</bdi></mark>ich.</code>");
     }
 
@@ -222,7 +223,7 @@ mod tests {
                 let payload = Payload::cut(bytes.as_bytes(), cut);
                 let block = |is_raw| block(Some(&payload), Part::Value, &mut Tree::new(&[]), is_raw);
                 let all = [block(false), block(true), line(Some(&payload), ""), line(Some(&payload), "<X")];
-                prop_assert!(all.iter().all(|markup| !markup.0.contains("<x")));
+                prop_assert!(all.iter().all(|markup| !markup.clone().into_string().contains("<x")));
             }
         }
     }

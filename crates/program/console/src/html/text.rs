@@ -1,7 +1,7 @@
 //! Names, numbers and times as a page shows them.
 
 use jiff::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_notation::{amounts, hidden};
 
 /// Longer names are cut. Topic names are at most this long.
@@ -20,18 +20,18 @@ pub(crate) fn shortened(text: &str) -> String {
 }
 
 /// A name that a client has chosen. It cannot change the direction of the text around it.
-pub(crate) fn name(text: &str) -> Markup {
+pub(crate) fn name(text: &str) -> Html {
     html! { bdi { (shortened(text)) } }
 }
 
 /// The same for a name with dots, after which it breaks where a line is too short.
-pub(crate) fn dotted(text: &str) -> Markup {
+pub(crate) fn dotted(text: &str) -> Html {
     html! { bdi { @for part in shortened(text).split_inclusive('.') { (part) wbr; } } }
 }
 
 /// Text that may be JSON, whole or cut. Each of its strings has a direction of its own, so right-to-left words cannot move the names,
 /// numbers and brackets around them. Other text takes its direction from its first letter.
-pub(crate) fn in_order(text: &str) -> Markup {
+pub(crate) fn in_order(text: &str) -> Html {
     if text.is_ascii() {
         return html! { (text) };
     }
@@ -53,12 +53,12 @@ pub(crate) fn in_order(text: &str) -> Markup {
 }
 
 /// Other people's text, whole.
-pub(crate) fn readable(text: &str) -> Markup {
+pub(crate) fn readable(text: &str) -> Html {
     in_order(&visible(text))
 }
 
 /// A message of the server as a sentence. Its backticks stay text, because a name inside it may have some too.
-pub(crate) fn sentence(message: &str) -> Markup {
+pub(crate) fn sentence(message: &str) -> Html {
     html! { (capitalised(message)) (full_stop(message)) }
 }
 
@@ -99,19 +99,19 @@ pub(crate) fn byte_rate(per_second: f64) -> String {
 }
 
 /// The value, or a dash if it is unknown.
-pub(crate) fn known(value: Option<impl Into<String>>) -> Markup {
+pub(crate) fn known(value: Option<impl Into<String>>) -> Html {
     match value {
         Some(value) => html! { (value.into()) },
         None => html! { span.quiet aria-label="unknown" role="img" { "–" } },
     }
 }
 
-pub(crate) fn age(ms: Option<i64>) -> Markup {
+pub(crate) fn age(ms: Option<i64>) -> Html {
     known(ms.map(|ms| amounts::age(Some(ms))))
 }
 
 /// In UTC, so that a page reads the same for everybody it is sent to. The script shows local time to those who ask.
-pub(crate) fn time(ms: i64) -> Markup {
+pub(crate) fn time(ms: i64) -> Html {
     match Timestamp::from_millisecond(ms).ok().filter(|_| ms >= 0) {
         Some(time) => {
             html! { time datetime=(time) { (time.strftime("%Y-%m-%d %H:%M:%S%.3f UTC")) } }
@@ -126,13 +126,16 @@ mod tests {
 
     #[test]
     fn a_name_is_text_on_one_line_of_bounded_length() {
-        assert_eq!(name("<b>\"x\"\n\u{202e}").0, "<bdi>&lt;b&gt;&quot;x&quot;\\n\\u{202e}</bdi>");
+        assert_eq!(
+            name("<b>\"x\"\n\u{202e}").into_string(),
+            "<bdi>&lt;b&gt;&quot;x&quot;\\n\\u{202e}</bdi>"
+        );
         assert_eq!(shortened(&"ä".repeat(30_000)), "ä".repeat(249) + "…");
     }
 
     #[test]
     fn each_string_of_json_keeps_its_direction_to_itself() {
-        let shown = in_order(r#"{"שם":"a\"ב\\","n":1,"ע"#).0.replace("&quot;", "'");
+        let shown = in_order(r#"{"שם":"a\"ב\\","n":1,"ע"#).into_string().replace("&quot;", "'");
         assert_eq!(shown, r"{'<bdi>שם</bdi>':'<bdi>a\'ב\\</bdi>','n':1,'<bdi>ע</bdi>");
     }
 
@@ -140,7 +143,10 @@ mod tests {
     fn numbers_and_times_are_readable_at_their_limits() {
         assert_eq!([0, 999, 1000, -1_234_567].map(number), ["0", "999", "1,000", "−1,234,567"]);
         assert_eq!(counted(1, "record"), "1 record");
-        assert!(time(86_400_001).0.contains(">1970-01-02 00:00:00.001 UTC<"));
-        assert!(time(i64::MAX).0.contains("no valid time") && time(-1).0.contains("no valid time"));
+        assert!(time(86_400_001).into_string().contains(">1970-01-02 00:00:00.001 UTC<"));
+        assert!(
+            time(i64::MAX).into_string().contains("no valid time")
+                && time(-1).into_string().contains("no valid time")
+        );
     }
 }

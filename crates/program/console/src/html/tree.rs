@@ -1,6 +1,6 @@
 //! JSON as a tree that folds. Each field has a button that makes it a column, for the form around the tree.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::text;
 use crate::field::{FIELD_BYTES_MAX, Field, Step};
@@ -27,12 +27,12 @@ impl<'a> Tree<'a> {
     }
 
     /// `json` is a valid object or list.
-    pub(crate) fn of(&mut self, whole: &Field, json: &str) -> Markup {
+    pub(crate) fn of(&mut self, whole: &Field, json: &str) -> Html {
         html! { div.json { p.hint { "+ shows a field as a column" } (self.node(Some(whole), "", json, 0)) } }
     }
 
     /// `content` with the button for its field.
-    pub(crate) fn entry(&mut self, field: Option<&Field>, content: Markup) -> Markup {
+    pub(crate) fn entry(&mut self, field: Option<&Field>, content: Html) -> Html {
         let name = field.map(Field::to_string).filter(|_| self.button_count < BUTTONS_MAX);
         let name = name.filter(|name| name.len() <= FIELD_BYTES_MAX);
         self.button_count += 1;
@@ -47,7 +47,7 @@ impl<'a> Tree<'a> {
     }
 
     /// `field` is `None` below a name that is too long for a column.
-    fn node(&mut self, field: Option<&Field>, label: &str, json: &str, depth: usize) -> Markup {
+    fn node(&mut self, field: Option<&Field>, label: &str, json: &str, depth: usize) -> Html {
         let members = json::members(json).map(|(name, value)| {
             let text = json::string(name).filter(|_| name.len() <= FIELD_BYTES_MAX);
             (text.map(|it| Step::Member(it.into_owned())), name, value)
@@ -80,7 +80,7 @@ mod tests {
     use crate::field::Part;
 
     fn shown(json: &str) -> String {
-        Tree::new(&Field::named_by("value.z > 1")).of(&Part::Value.whole(), json).0
+        Tree::new(&Field::named_by("value.z > 1")).of(&Part::Value.whole(), json).into_string()
     }
 
     #[test]

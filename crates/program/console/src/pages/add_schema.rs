@@ -1,7 +1,7 @@
 //! Adds a schema, after showing whether it is compatible and how it differs from the latest version.
 
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_proto::registry::v1 as proto;
 use thalweg_schema::{Form, Format, Schema, Strictness};
 
@@ -42,7 +42,7 @@ pub(super) async fn change(visit: &Visit) -> Result<Changed, Problem> {
     Ok(changed.unwrap_or_else(failed))
 }
 
-fn page(visit: &Visit, result: Markup) -> Page {
+fn page(visit: &Visit, result: Html) -> Page {
     let content = html! {
         h1 { "Add a schema" }
         (result)
@@ -58,7 +58,7 @@ fn page(visit: &Visit, result: Markup) -> Page {
     Page::new("Add a schema", content)
 }
 
-async fn check(visit: &Visit) -> Result<Markup, Problem> {
+async fn check(visit: &Visit) -> Result<Html, Problem> {
     let (subject, schema) = (name(visit).to_owned(), candidate(visit)?);
     let request = proto::CheckSchemaRequest {
         subject: subject.clone(),

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_metadata_core::access::AUDIT_TOPIC;
 use thalweg_proto::common::v1::IsolationLevel::ReadUncommitted;
 use thalweg_proto::consumer::v1::OffsetSpec;
@@ -54,7 +54,7 @@ fn kind(visit: &Visit) -> Option<&str> {
     Some(visit.text("kind")).filter(|kind| !matches!(*kind, "" | "any"))
 }
 
-async fn events(visit: &Visit) -> Result<Markup, Problem> {
+async fn events(visit: &Visit) -> Result<Html, Problem> {
     let Some(mut left) = offsets(visit).await? else {
         let why = html! { p { "It begins with the first login, user, ACL or quota, or a minute after a cluster of several nodes has started." } };
         return Ok(widgets::empty("This cluster keeps no audit log.", why));
@@ -131,7 +131,7 @@ async fn offsets(visit: &Visit) -> Result<Option<Range<i64>>, Problem> {
     Ok(Some(log.start..end.map_or(log.end, |end| end.min(log.end))))
 }
 
-fn row(event: &AuditEvent) -> [Markup; 7] {
+fn row(event: &AuditEvent) -> [Html; 7] {
     let tone = match event.kind.as_str() {
         "refused" | "login-failed" | "outage" | "lost" => Tone::Bad,
         "rehearsed" => Tone::Warning,

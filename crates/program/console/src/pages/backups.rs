@@ -1,6 +1,6 @@
 //! The backups in the bucket, and what the doctor finds about them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_doctor::Severity;
 use thalweg_doctor::coverage::Coverage;
 use thalweg_notation::amounts;
@@ -34,7 +34,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     Ok(Page::new("Backups", content).live())
 }
 
-fn status(snapshot: &Snapshot) -> Markup {
+fn status(snapshot: &Snapshot) -> Html {
     let all = snapshot
         .findings
         .iter()
@@ -63,7 +63,7 @@ fn status(snapshot: &Snapshot) -> Markup {
     }
 }
 
-async fn list(visit: &Visit) -> Result<Markup, Problem> {
+async fn list(visit: &Visit) -> Result<Html, Problem> {
     let listed = visit.gateway.admin().list_backups(ListBackupsRequest::default()).await;
     let advice = html! { p { "Backups begin once the brokers have a bucket and a topic is tiered:" } (tiering()) };
     let mut listed = match listed.map_err(Problem::from) {
@@ -102,7 +102,7 @@ fn tiering() -> Command {
     Command::new("config set topic").operand("orders").operand("remote.storage.enable=true")
 }
 
-fn row(backup: &Backup, coverage: &Coverage) -> [Markup; 5] {
+fn row(backup: &Backup, coverage: &Coverage) -> [Html; 5] {
     let is_readable = backup.problem.is_empty();
     [
         cell(backup.number),

@@ -1,6 +1,6 @@
 //! One broker, and the list of all.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_doctor::Severity;
 use thalweg_notation::amounts;
 use thalweg_notation::balance::Shares;
@@ -76,7 +76,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     Ok(Page::new(format!("Broker {id}"), content).live())
 }
 
-fn largest(visit: &Visit, snapshot: &Snapshot, topics: &[(String, (u64, usize))]) -> Markup {
+fn largest(visit: &Visit, snapshot: &Snapshot, topics: &[(String, (u64, usize))]) -> Html {
     let link = |topic: &str| match snapshot.traffic.topics.contains_key(topic) {
         true => widgets::topic_link(topic),
         false => html! { a href=(Route::DeletedTopics.path()) { "a deleted topic" } },
@@ -89,7 +89,7 @@ fn largest(visit: &Visit, snapshot: &Snapshot, topics: &[(String, (u64, usize))]
     html! { @if !rows.is_empty() { section { h2 { "Its largest topics" } (widgets::table("Largest topics", columns, rows)) } } }
 }
 
-async fn set_configs(visit: &Visit, id: i32) -> Result<Markup, Problem> {
+async fn set_configs(visit: &Visit, id: i32) -> Result<Html, Problem> {
     let mut all = configs::describe(visit, Resource::Broker(id)).await?;
     all.retain(|config| config.source() != ConfigSource::Default);
     Ok(if all.is_empty() {
@@ -99,7 +99,7 @@ async fn set_configs(visit: &Visit, id: i32) -> Result<Markup, Problem> {
     })
 }
 
-pub(super) fn table(snapshot: &Snapshot) -> Markup {
+pub(super) fn table(snapshot: &Snapshot) -> Html {
     let facts = &snapshot.facts;
     let row = |node: &proto::Node| {
         let storage = facts.storage.brokers.iter().find(|broker| broker.node_id == node.node_id);
@@ -155,11 +155,7 @@ fn change(snapshot: &Snapshot, id: i32) -> Option<&'static str> {
     }
 }
 
-fn state(
-    node: &proto::Node,
-    storage: Option<&proto::BrokerStorage>,
-    change: Option<&str>,
-) -> Markup {
+fn state(node: &proto::Node, storage: Option<&proto::BrokerStorage>, change: Option<&str>) -> Html {
     match storage {
         // A broker that has stopped in order has both flags.
         _ if node.fenced => badge(Tone::Bad, "down"),
@@ -175,7 +171,7 @@ fn state(
     }
 }
 
-fn disk(storage: Option<&proto::BrokerStorage>) -> Markup {
+fn disk(storage: Option<&proto::BrokerStorage>) -> Html {
     let Some((total, usable)) =
         storage.and_then(|storage| storage.total_bytes.zip(storage.usable_bytes))
     else {
@@ -187,7 +183,7 @@ fn disk(storage: Option<&proto::BrokerStorage>) -> Markup {
     }
 }
 
-fn address(node: &proto::Node) -> Markup {
+fn address(node: &proto::Node) -> Html {
     let kafka = node.endpoints.iter().find(|endpoint| endpoint.listener == "kafka");
     html! {
         @if kafka.is_some_and(|it| is_container_id(&it.host)) { span.quiet { "container " } }
@@ -200,7 +196,7 @@ fn is_container_id(host: &str) -> bool {
     host.len() == 12 && host.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-fn replicas(held: OfBroker) -> Markup {
+fn replicas(held: OfBroker) -> Html {
     html! {
         (text::number(held.count as i64))
         @if held.copying_count > 0 { " " (badge(Tone::Busy, &format!("{} copying", held.copying_count))) }
@@ -225,9 +221,12 @@ mod tests {
             }
         };
         let (stopped, stopping) = (node("3f2a9c41d07e", true), node("broker-1.lan", false));
-        assert_eq!(state(&stopped, None, None).0, badge(Tone::Bad, "down").0);
-        assert!(state(&stopping, None, None).0.contains("shutting down"));
-        assert!(address(&stopped).0.contains("container"));
-        assert!(!address(&stopping).0.contains("container"));
+        assert_eq!(
+            state(&stopped, None, None).into_string(),
+            badge(Tone::Bad, "down").into_string()
+        );
+        assert!(state(&stopping, None, None).into_string().contains("shutting down"));
+        assert!(address(&stopped).into_string().contains("container"));
+        assert!(!address(&stopping).into_string().contains("container"));
     }
 }

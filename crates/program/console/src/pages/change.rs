@@ -11,7 +11,7 @@ mod topics;
 mod transactions;
 
 use futures_util::future::BoxFuture;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::Changed;
 use super::preview::{Basis, EDITOR_ID, Preview};
@@ -34,7 +34,7 @@ enum Field {
 
 /// What a filled form would do.
 struct Plan<'a> {
-    effect: Markup,
+    effect: Html,
     basis: Basis,
     confirmation: Confirmation,
     command: Command,
@@ -106,12 +106,12 @@ pub(super) async fn confirm(visit: &Visit, action: Action) -> Changed {
 }
 
 /// The preview and the confirmation, as a part of another page. That page's address has the action's fields.
-pub(super) async fn within(visit: &Visit, action: Action) -> Markup {
+pub(super) async fn within(visit: &Visit, action: Action) -> Html {
     widgets::or_problem(plan(visit, action).await.map(|plan| preview(visit, action, &plan)))
 }
 
 /// A link to an action. `address` is the action's own, with what is given.
-pub(super) fn link(address: &Address, label: &str) -> Markup {
+pub(super) fn link(address: &Address, label: &str) -> Html {
     html! { a.action href=(address) { (label) } " " }
 }
 
@@ -180,7 +180,7 @@ async fn plan(visit: &Visit, action: Action) -> Result<Plan<'_>, Problem> {
     }
 }
 
-fn page(visit: &Visit, action: Action, below: Markup) -> Page {
+fn page(visit: &Visit, action: Action, below: Html) -> Page {
     let (title, fields) = form(action);
     let content = html! {
         h1 { (title) }
@@ -202,7 +202,7 @@ fn page(visit: &Visit, action: Action, below: Markup) -> Page {
     Page::new(title, content)
 }
 
-fn preview(visit: &Visit, action: Action, plan: &Plan<'_>) -> Markup {
+fn preview(visit: &Visit, action: Action, plan: &Plan<'_>) -> Html {
     let loses_data = matches!(plan.confirmation, Confirmation::Name(_));
     let values = form(action).1.iter().fold(action.address(), |values, field| {
         let (Field::Given(name) | Field::Typed(name, ..) | Field::Chosen(name, ..)) = *field;

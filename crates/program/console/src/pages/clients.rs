@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_notation::amounts;
 use thalweg_proto::admin::v1::{ClientConnection, ListClientsRequest};
 
@@ -81,7 +81,7 @@ fn figure(connection: &ClientConnection, column: &str) -> Option<f64> {
     })
 }
 
-fn row(connection: &ClientConnection) -> [Markup; 8] {
+fn row(connection: &ClientConnection) -> [Html; 8] {
     let flow = |per_second: u64, all| {
         html! { (text::byte_rate(per_second as f64)) span.quiet { " · " (amounts::bytes(all)) } }
     };

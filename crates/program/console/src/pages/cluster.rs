@@ -7,7 +7,7 @@ mod story;
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_doctor::{Finding, Severity};
 use thalweg_notation::amounts;
 use thalweg_proto::admin::v1 as proto;
@@ -107,7 +107,7 @@ async fn behind(visit: &Visit, snapshot: &Snapshot) -> Option<Vec<proto::GroupLa
     Some(lags)
 }
 
-fn behind_table(lags: &[proto::GroupLag]) -> Markup {
+fn behind_table(lags: &[proto::GroupLag]) -> Html {
     let row = |lag: &proto::GroupLag| {
         [
             groups::link(&lag.group_id, lag.r#type()),
@@ -120,7 +120,7 @@ fn behind_table(lags: &[proto::GroupLag]) -> Markup {
     widgets::table("Groups that are behind", columns, lags.iter().take(GROUPS_SHOWN_MAX).map(row))
 }
 
-fn summary(snapshot: &Snapshot) -> Markup {
+fn summary(snapshot: &Snapshot) -> Html {
     let cluster = &snapshot.facts.cluster;
     let serving = |role: &str| {
         let nodes = || cluster.nodes.iter().filter(|node| node.role == role);
@@ -152,7 +152,7 @@ fn summary(snapshot: &Snapshot) -> Markup {
     widgets::figures(all.into_iter().filter_map(|(name, value)| Some((name, value?))))
 }
 
-fn outages(all: &[AuditEvent]) -> Markup {
+fn outages(all: &[AuditEvent]) -> Html {
     let rows = all
         .iter()
         .take(OUTAGES_SHOWN_MAX)
@@ -168,7 +168,7 @@ fn outages(all: &[AuditEvent]) -> Markup {
     }
 }
 
-fn controllers(quorum: &Result<proto::DescribeQuorumResponse, String>) -> Markup {
+fn controllers(quorum: &Result<proto::DescribeQuorumResponse, String>) -> Html {
     let quorum = match quorum {
         Ok(quorum) => quorum,
         Err(why) => {

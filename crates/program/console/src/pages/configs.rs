@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_notation::{amounts, units};
 use thalweg_proto::admin::v1::config_change::{Change, Unset};
 use thalweg_proto::admin::v1::config_resource::Resource;
@@ -52,7 +52,7 @@ pub(super) fn table(
     name: &str,
     owner: Option<Owner<'_>>,
     mut configs: Vec<proto::DescribedConfig>,
-) -> Markup {
+) -> Html {
     configs.sort_by_key(|config| !is_own(config));
     let row = |config: &proto::DescribedConfig| {
         [
@@ -203,7 +203,7 @@ fn default(config: &proto::DescribedConfig, is_of_broker: bool) -> Option<String
     Some(next.value.parse::<i64>().ok()?.saturating_mul(unit_ms).max(-1).to_string())
 }
 
-fn source(config: &proto::DescribedConfig) -> Markup {
+fn source(config: &proto::DescribedConfig) -> Html {
     match config.source() {
         ConfigSource::Topic => badge(Tone::Good, "this topic"),
         ConfigSource::Group => badge(Tone::Good, "this queue"),
@@ -215,7 +215,7 @@ fn source(config: &proto::DescribedConfig) -> Markup {
 }
 
 /// The value as it is set, and what it amounts to.
-pub(super) fn value(name: &str, value: Option<&str>) -> Markup {
+pub(super) fn value(name: &str, value: Option<&str>) -> Html {
     let Some(value) = value.filter(|value| !value.is_empty()) else {
         return html! { span.quiet { "not set" } };
     };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_proto::admin::v1::{self as proto, DiagnosisKind};
 
 use super::group;
@@ -40,7 +40,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     Ok(group::page(id, Route::Diagnosis, content))
 }
 
-async fn diagnose(visit: &Visit, id: &str, seconds: u32) -> Result<Markup, Problem> {
+async fn diagnose(visit: &Visit, id: &str, seconds: u32) -> Result<Html, Problem> {
     let _permit = visit.shared.diagnoses.try_acquire().map_err(|_| {
         let advice = "Try again in a minute, or use the command below.";
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too many diagnoses are running", advice)

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_notation::names;
 use thalweg_proto::admin::v1::{self as proto, GroupState};
 use thalweg_types::access::Operation;
@@ -71,7 +71,7 @@ pub(super) async fn history(visit: &Visit, group: &str, subject: Subject<'_>) ->
     }
 }
 
-pub(super) fn hidden_topics(lag: &proto::GroupLag) -> Markup {
+pub(super) fn hidden_topics(lag: &proto::GroupLag) -> Html {
     widgets::filtered(lag.filtered(), "topics of this group, which are not counted here")
 }
 
@@ -80,7 +80,7 @@ pub(super) fn keeps_up(lag: &proto::GroupLag) -> bool {
 }
 
 /// Whether and when the group catches up, and the change of its lag each second if that is worth drawing.
-fn outlook(lag: &proto::GroupLag, trend: Option<f64>) -> (Markup, Option<f64>) {
+fn outlook(lag: &proto::GroupLag, trend: Option<f64>) -> (Html, Option<f64>) {
     if lag.state() == proto::GroupState::NotReady {
         return (widgets::alarming(Tone::Warning, "no"), None);
     }
@@ -100,7 +100,7 @@ fn outlook(lag: &proto::GroupLag, trend: Option<f64>) -> (Markup, Option<f64>) {
     (text, Some(slope))
 }
 
-pub(super) fn deletions(visit: &Visit, id: &str) -> Markup {
+pub(super) fn deletions(visit: &Visit, id: &str) -> Html {
     let actions = [(Action::DeleteOffsets, "Delete offsets"), (Action::DeleteGroup, "Delete")];
     html! {
         @if visit.may(Operation::Delete.on_group(id)) {
@@ -118,7 +118,7 @@ pub(super) async fn lag(visit: &Visit, id: &str) -> Result<proto::GroupLag, Prob
 }
 
 /// One of a group's pages, under its heading and tabs.
-pub(super) fn page(group: &str, tab: Route, content: Markup) -> Page {
+pub(super) fn page(group: &str, tab: Route, content: Html) -> Page {
     let label = TABS.iter().find(|(route, _)| *route == tab).map_or("", |(_, label)| label);
     Page::new(
         format!("{label} · {group}"),
@@ -126,7 +126,7 @@ pub(super) fn page(group: &str, tab: Route, content: Markup) -> Page {
     )
 }
 
-pub(super) fn state(state: GroupState) -> Markup {
+pub(super) fn state(state: GroupState) -> Html {
     let tone = match state {
         GroupState::Stable => Tone::Good,
         GroupState::Empty | GroupState::Dead | GroupState::Unspecified => Tone::Neutral,
@@ -135,7 +135,7 @@ pub(super) fn state(state: GroupState) -> Markup {
     badge(tone, names::group_state(state))
 }
 
-pub(super) fn members(visit: &Visit, members: &[proto::MemberLag]) -> Result<Markup, Problem> {
+pub(super) fn members(visit: &Visit, members: &[proto::MemberLag]) -> Result<Html, Problem> {
     if members.is_empty() {
         let advice = html! { p { "Start a consumer of this group. It continues at the committed offsets." } };
         return Ok(widgets::empty("Nobody is reading.", advice));
@@ -166,7 +166,7 @@ pub(super) fn members(visit: &Visit, members: &[proto::MemberLag]) -> Result<Mar
     Ok(html! { (widgets::table("Members", columns, slice.items.iter().map(row))) (slice.links) })
 }
 
-pub(super) fn partitions(visit: &Visit, lag: &proto::GroupLag) -> Result<Markup, Problem> {
+pub(super) fn partitions(visit: &Visit, lag: &proto::GroupLag) -> Result<Html, Problem> {
     if lag.partitions.is_empty() {
         let advice =
             html! { p { "Partitions appear when a member gets them or commits an offset." } };
@@ -215,7 +215,7 @@ pub(super) fn partitions(visit: &Visit, lag: &proto::GroupLag) -> Result<Markup,
 }
 
 /// What a share group's unfinished records wait for.
-fn window(window: Option<&proto::QueueWindow>) -> Markup {
+fn window(window: Option<&proto::QueueWindow>) -> Html {
     let Some(window) = window else { return html! { span.quiet { "no worker" } } };
     let waiting = [
         (window.delayed_records, "delayed"),

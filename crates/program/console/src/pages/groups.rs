@@ -1,6 +1,6 @@
 //! The list of groups with their lag, a page at a time.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_notation::names;
 use thalweg_proto::admin::v1 as proto;
 
@@ -64,7 +64,7 @@ pub(super) async fn list(
 async fn arranged(
     visit: &Visit,
     listing: &Listing<'_>,
-) -> Result<(proto::ListGroupsResponse, Markup), Problem> {
+) -> Result<(proto::ListGroupsResponse, Html), Problem> {
     let mut listed = list(visit, &[], GROUPS_PER_CALL, "").await?;
     while !listed.next_page_token.is_empty() && listed.groups.len() < GROUPS_MAX {
         let next = list(visit, &[], GROUPS_PER_CALL, &listed.next_page_token).await?;
@@ -101,7 +101,7 @@ pub(super) async fn lags(
     Ok(visit.gateway.admin().group_lag(request).await?.into_inner().groups)
 }
 
-pub(super) fn link(group: &str, kind: proto::GroupType) -> Markup {
+pub(super) fn link(group: &str, kind: proto::GroupType) -> Html {
     if kind == proto::GroupType::Share {
         widgets::queue_link(group)
     } else {
@@ -114,7 +114,7 @@ pub(super) async fn table(
     visit: &Visit,
     listing: Option<&Listing<'_>>,
     groups: &[proto::GroupListing],
-) -> Markup {
+) -> Html {
     let lags = lags(visit, groups.iter().map(|group| group.group_id.clone()).collect()).await;
     let row = |(index, group): (usize, &proto::GroupListing)| {
         let lag =

@@ -3,7 +3,7 @@
 //! A record can be far larger than a cookie or a URL, so this page stays open and a new login takes another tab.
 
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::preview;
 use crate::html::{Page, text, widgets};
@@ -29,7 +29,7 @@ pub(super) fn refused(visit: &Visit, problem: &Problem) -> Page {
     page(visit, problem, html! { a.action href=(back) { "Leave it" } })
 }
 
-fn page(visit: &Visit, problem: &Problem, link: Markup) -> Page {
+fn page(visit: &Visit, problem: &Problem, link: Html) -> Page {
     let values = visit.address.clone().without("token").without(passes::FORM_FIELD);
     let content = html! {
         h1 { "The form was not carried out" }

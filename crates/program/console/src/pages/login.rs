@@ -61,7 +61,7 @@ pub(crate) fn seal(
 ) -> Result<String, Problem> {
     let parts = &visit.shared.parts;
     let end = end.unwrap_or_else(|| end_from(parts.clock.now()));
-    let session = SessionKey::of(&parts.feed).seal(ticket, end);
+    let session = SessionKey::of(&parts.feed).seal(ticket, end, passes::has_level(visit));
     let advice = "An administrator must have the provider put fewer groups or claims into it.";
     let what = "the token is too large for a browser's cookies";
     session.ok_or_else(|| Problem::new(StatusCode::BAD_REQUEST, what, advice))

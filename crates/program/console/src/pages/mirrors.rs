@@ -1,6 +1,6 @@
 //! The mirror topics: how far each has come, and what the doctor finds about them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_doctor::{Finding, Severity};
 use thalweg_mirror_core::problem::topics_in;
 use thalweg_notation::mirror;
@@ -26,7 +26,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     Ok(Page::new("Mirrors", content).live())
 }
 
-fn status(visit: &Visit, snapshot: &Snapshot) -> Result<Markup, Problem> {
+fn status(visit: &Visit, snapshot: &Snapshot) -> Result<Html, Problem> {
     let found =
         snapshot.findings.iter().filter(|it| it.check == "mirrors" && it.severity > Severity::Ok);
     let (found, hidden): (Vec<_>, Vec<_>) = found.partition(|it| is_visible(visit, snapshot, it));
@@ -68,7 +68,7 @@ pub(super) fn is_visible(visit: &Visit, snapshot: &Snapshot, finding: &Finding) 
     names.all(|name| visit.may(Operation::Describe.on_topic(name)))
 }
 
-fn row(topic: &MirrorTopic, link: &Link, now_ms: i64) -> [Markup; 6] {
+fn row(topic: &MirrorTopic, link: &Link, now_ms: i64) -> [Html; 6] {
     let halted = mirror::halted(link);
     [
         widgets::topic_link(&topic.name),

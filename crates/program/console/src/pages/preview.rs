@@ -7,7 +7,7 @@ use std::fmt::Debug;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use ring::digest::{SHA256, digest};
 
 use crate::html::widgets;
@@ -23,13 +23,13 @@ pub(super) const BASIS_FIELD: &str = "basis";
 pub(super) const OFFSETS_FIELD: &str = "offsets";
 
 pub(super) struct Preview {
-    pub(super) effect: Markup,
+    pub(super) effect: Html,
     /// Where the confirmation goes, with the previewed values.
     pub(super) values: Address,
     pub(super) basis: Basis,
     /// The confirmation's button, and what must be typed for it.
-    pub(super) controls: Markup,
-    pub(super) command: Markup,
+    pub(super) controls: Html,
+    pub(super) command: Html,
 }
 
 /// The state of the cluster that a preview rests on.
@@ -37,7 +37,7 @@ pub(super) struct Preview {
 pub(super) struct Basis(String);
 
 impl Preview {
-    pub(super) fn show(self, visit: &Visit) -> Markup {
+    pub(super) fn show(self, visit: &Visit) -> Html {
         html! {
             div #preview {
                 (self.effect)
@@ -76,7 +76,7 @@ pub(super) fn is_confirmed(visit: &Visit) -> bool {
 }
 
 /// A part of the effect that hands offsets on to the confirmation.
-pub(super) fn with_offsets(offsets: impl Iterator<Item = Option<i64>>) -> Markup {
+pub(super) fn with_offsets(offsets: impl Iterator<Item = Option<i64>>) -> Html {
     let texts: Vec<_> = offsets.map(|it| it.map(|it| it.to_string()).unwrap_or_default()).collect();
     html! { input type="hidden" form=(CONFIRMATION_ID) name=(OFFSETS_FIELD) value=(texts.join(",")); }
 }

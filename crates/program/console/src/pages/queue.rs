@@ -2,7 +2,7 @@
 
 pub(super) mod letters;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_proto::admin::v1::{GroupLag, GroupType};
 use thalweg_queue_admin::{Jobs, is_queue_config};
 use thalweg_types::access::Operation;
@@ -84,7 +84,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     Ok(page(id, content).live())
 }
 
-pub(super) fn page(group: &str, content: Markup) -> Page {
+pub(super) fn page(group: &str, content: Html) -> Page {
     Page::new(group, html! { h1 { span.kind { "Queue " } (text::name(group)) } (content) })
 }
 
@@ -93,7 +93,7 @@ pub(super) fn may_see_letters(visit: &Visit, lag: &GroupLag) -> bool {
     !lag.dead_letter_topic.is_empty() && visit.may(Operation::Read.on_topic(&lag.dead_letter_topic))
 }
 
-async fn config_table(visit: &Visit, group: &str) -> Result<Markup, Problem> {
+async fn config_table(visit: &Visit, group: &str) -> Result<Html, Problem> {
     let owner = Owner::Queue(group);
     let mut all = configs::describe(visit, owner.resource()).await?;
     all.retain(|config| is_queue_config(&config.name));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_proto::admin::v1::{GroupLag, GroupType};
 use thalweg_queue_admin::{Jobs, LETTERS_COUNTED_MAX};
 
@@ -76,7 +76,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     Ok(Page::new("Queues", content).live())
 }
 
-pub(super) fn topics(lag: &GroupLag) -> Markup {
+pub(super) fn topics(lag: &GroupLag) -> Html {
     let topics: BTreeSet<_> = lag.partitions.iter().map(|it| it.topic.as_str()).collect();
     widgets::names(topics.into_iter().map(widgets::topic_link))
 }

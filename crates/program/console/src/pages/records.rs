@@ -11,7 +11,7 @@ pub(super) mod write;
 
 use std::ops::Range;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_proto::admin::v1::TopicDescription;
 
 use crate::problem::Problem;
@@ -45,6 +45,6 @@ pub(super) fn address_of(topic: &str, partition: i32, offset: i64) -> Address {
 }
 
 /// The button with which the script shows a record below its row.
-pub(super) fn opener(record: &Address, name: &str) -> Markup {
+pub(super) fn opener(record: &Address, name: &str) -> Html {
     html! { button.opener.scripted type="button" aria-expanded="false" aria-label={ "Open " (name) } data-record=(record) {} }
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_notation::StartAt;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::reset_group_offsets_request::To;
@@ -71,12 +71,12 @@ pub(super) async fn change(visit: &Visit) -> Result<Changed, Problem> {
     Ok(Changed::Shown(group::page(reset.group, Route::Reset, content)))
 }
 
-fn page(visit: &Visit, below: Markup) -> Result<Page, Problem> {
+fn page(visit: &Visit, below: Html) -> Result<Page, Problem> {
     let id = visit.required("group")?;
     Ok(group::page(id, Route::Reset, html! { (form(visit, id)) (below) }))
 }
 
-fn form(visit: &Visit, id: &str) -> Markup {
+fn form(visit: &Visit, id: &str) -> Html {
     html! {
         form.inline id=(EDITOR_ID) action=(Route::Reset.path()) {
             (widgets::hidden("group", id)) (widgets::way_back(visit))
@@ -87,7 +87,7 @@ fn form(visit: &Visit, id: &str) -> Markup {
     }
 }
 
-async fn preview(visit: &Visit) -> Result<Markup, Problem> {
+async fn preview(visit: &Visit) -> Result<Html, Problem> {
     let mut reset = Reset::of(visit)?;
     let Some(rows) = reset.plan(visit).await? else {
         return Ok(widgets::empty(
@@ -151,7 +151,7 @@ fn effects(
     partitions: &[Row],
     logs: &Logs,
     check: fn(Option<ErrorDetail>) -> Result<(), Problem>,
-) -> Markup {
+) -> Html {
     let moved = |row: &Row| Some(row.offset - row.previous_offset.filter(|_| row.error.is_none())?);
     // The records before and after a first commit.
     let split = |row: &Row| {

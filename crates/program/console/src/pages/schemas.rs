@@ -1,6 +1,6 @@
 //! The subjects of the schema registry.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_notation::amounts;
 use thalweg_proto::registry::v1::{ListSubjectsRequest, Subject};
 
@@ -60,7 +60,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     Ok(Page::new("Schemas", content))
 }
 
-fn row(it: &Subject) -> [Markup; 5] {
+fn row(it: &Subject) -> [Html; 5] {
     let name = html! {
         a href=(subject::address(&it.name)) { (text::name(&it.name)) }
         @if it.deleted { " " (widgets::badge(Tone::Neutral, "deleted")) }

@@ -1,6 +1,6 @@
 //! Users, roles, ACLs and quotas, with links to change them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_proto::security::v1::{self as proto, Mode};
 use thalweg_types::access::{Operation, ResourceType};
 
@@ -41,12 +41,12 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     Ok(Page::new("Security", content))
 }
 
-fn section(heading: &str, list: Result<Markup, Problem>, add: Action, label: &str) -> Markup {
+fn section(heading: &str, list: Result<Html, Problem>, add: Action, label: &str) -> Html {
     let content = list.map(|list| html! { (list) p { (link(&add.address(), label)) } });
     html! { section { h2 { (heading) } (widgets::or_problem(content)) } }
 }
 
-async fn users(visit: &Visit) -> Result<Markup, Problem> {
+async fn users(visit: &Visit) -> Result<Html, Problem> {
     let users =
         visit.gateway.security().list_users(proto::ListUsersRequest {}).await?.into_inner().users;
     if users.is_empty() {
@@ -69,7 +69,7 @@ async fn users(visit: &Visit) -> Result<Markup, Problem> {
     Ok(html! { (widgets::table("Users", columns, slice.items.iter().map(row))) (slice.links) })
 }
 
-async fn roles(visit: &Visit) -> Result<Markup, Problem> {
+async fn roles(visit: &Visit) -> Result<Html, Problem> {
     let roles =
         visit.gateway.security().list_roles(proto::ListRolesRequest {}).await?.into_inner().roles;
     if roles.is_empty() {
@@ -87,7 +87,7 @@ async fn roles(visit: &Visit) -> Result<Markup, Problem> {
     Ok(html! { (widgets::table("Roles", columns, rows)) (slice.links) })
 }
 
-async fn rules(visit: &Visit) -> Result<Markup, Problem> {
+async fn rules(visit: &Visit) -> Result<Html, Problem> {
     let principal = visit.text("principal");
     let request = proto::ListRulesRequest { principal: principal.to_owned(), ..Default::default() };
     let rules = visit.gateway.security().list_rules(request).await?.into_inner().rules;
@@ -117,7 +117,7 @@ async fn rules(visit: &Visit) -> Result<Markup, Problem> {
 }
 
 /// Principal, effect, operation, resource and host.
-pub(super) fn rule_cells(rule: &proto::Rule) -> [Markup; 5] {
+pub(super) fn rule_cells(rule: &proto::Rule) -> [Html; 5] {
     let (operation, resource) = operation_and_resource(rule.operation, rule.resource_type);
     let is_cluster = resource == ResourceType::Cluster.to_string();
     [
@@ -160,7 +160,7 @@ pub(super) fn operation_and_resource(operation: i32, resource: i32) -> (String, 
     )
 }
 
-async fn quotas(visit: &Visit) -> Result<Markup, Problem> {
+async fn quotas(visit: &Visit) -> Result<Html, Problem> {
     let quotas = visit
         .gateway
         .security()
@@ -190,7 +190,7 @@ async fn quotas(visit: &Visit) -> Result<Markup, Problem> {
     )
 }
 
-pub(super) fn entity(entity: &proto::QuotaEntity) -> Markup {
+pub(super) fn entity(entity: &proto::QuotaEntity) -> Html {
     html! {
         @for (_, kind, name) in parts(entity) {
             div { @match name { Some(name) => { (kind) " " (text::name(name)) } None => { "each " (kind) } } }
@@ -219,10 +219,10 @@ pub(super) fn limit(name: &str, value: f64) -> String {
     }
 }
 
-fn names(all: &[String]) -> Markup {
+fn names(all: &[String]) -> Html {
     widgets::names(all.iter().map(|name| text::name(name)))
 }
 
-fn first_step(what: &str, command: Command) -> Markup {
+fn first_step(what: &str, command: Command) -> Html {
     widgets::empty(what, html! { (command) })
 }

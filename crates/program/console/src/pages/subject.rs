@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use similar::algorithms::{Capture, Compact, Replace, myers};
 use similar::{ChangeTag, DiffOp, group_diff_ops};
 use thalweg_proto::registry::v1 as proto;
@@ -97,7 +97,7 @@ async fn list(
     Ok(visit.gateway.registry().list_versions(request).await?.into_inner().versions)
 }
 
-fn row(it: &proto::SubjectVersion, shown: i32) -> [Markup; 4] {
+fn row(it: &proto::SubjectVersion, shown: i32) -> [Html; 4] {
     let link = html! {
         a href=(address(&it.subject).with("version", it.version)) { "Version " (it.version) }
         @if it.deleted { " " (widgets::badge(Tone::Neutral, "deleted")) }
@@ -110,7 +110,7 @@ fn row(it: &proto::SubjectVersion, shown: i32) -> [Markup; 4] {
     [link, cell(it.id), html! { code { (it.guid) } }, compare]
 }
 
-fn references(schema: &proto::Schema, referenced_by: &[i32]) -> Markup {
+fn references(schema: &proto::Schema, referenced_by: &[i32]) -> Html {
     let rows = schema.references.iter().map(|it| {
         let link = html! { a href=(address(&it.subject).with("version", it.version)) { (text::name(&it.subject)) } };
         [text::name(&it.name), link, cell(it.version)]
@@ -145,7 +145,7 @@ fn lines(schema: &proto::Schema) -> String {
     references.collect::<String>() + &indented(schema)
 }
 
-pub(super) fn differences(old: &proto::Schema, new: &proto::Schema) -> Markup {
+pub(super) fn differences(old: &proto::Schema, new: &proto::Schema) -> Html {
     let texts = [old, new].map(lines);
     let [old, new] = texts.each_ref().map(|text| text.split_inclusive('\n').collect::<Vec<_>>());
     let groups = group_diff_ops(edits(&old, &new), CONTEXT_LINES);

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::ops::Range;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_metadata_core::Partition;
 use thalweg_notation::amounts;
 use thalweg_proto::admin::v1 as proto;
@@ -83,7 +83,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
 }
 
 /// One of a topic's pages, under its heading and tabs.
-pub(super) fn page(topic: &str, tab: Route, content: Markup) -> Page {
+pub(super) fn page(topic: &str, tab: Route, content: Html) -> Page {
     let label = TABS.iter().find(|(route, _)| *route == tab).map_or("", |(_, label)| label);
     Page::new(
         format!("{label} · {topic}"),
@@ -117,7 +117,7 @@ pub(super) fn readers<'a>(
     readers
 }
 
-fn reader_table(visit: &Visit, snapshot: Option<&Snapshot>, topic: &str) -> Markup {
+fn reader_table(visit: &Visit, snapshot: Option<&Snapshot>, topic: &str) -> Html {
     let readers = readers(visit, snapshot, topic);
     let is_complete = snapshot.is_some_and(Snapshot::has_all_groups);
     let all = snapshot.and_then(|snapshot| snapshot.readers.as_ref()?.by_topic.get(topic));
@@ -145,7 +145,7 @@ async fn partitions(
     visit: &Visit,
     topic: &proto::TopicDescription,
     snapshot: Option<&Snapshot>,
-) -> Result<Markup, Problem> {
+) -> Result<Html, Problem> {
     let slice = widgets::slice(visit, "skip", &topic.partitions)?;
     let indexes = slice.items.iter().map(|partition| partition.partition);
     let bounds = reading::bounds(&visit.gateway, &topic.name, indexes, ReadUncommitted).await;
@@ -194,7 +194,7 @@ async fn partitions(
 }
 
 /// A box for each broker. Shape tells the states apart as well as colour.
-fn replicas(partition: &Partition) -> Markup {
+fn replicas(partition: &Partition) -> Html {
     html! {
         @for id in &partition.replicas {
             @let broker = id.0;

@@ -1,6 +1,6 @@
 //! The list of topics, a page at a time.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_notation::amounts;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_types::access::Operation;
@@ -97,7 +97,7 @@ fn arranged(
     visit: &Visit,
     listing: &Listing<'_>,
     snapshot: &Snapshot,
-) -> Result<(Vec<proto::TopicListing>, Markup), Problem> {
+) -> Result<(Vec<proto::TopicListing>, Html), Problem> {
     let (prefix, filter) = (prefix(visit), listing.filter());
     let with_internal = prefix.starts_with('_') || filter.starts_with('_');
     let order = snapshot.orders.by(visit.text("sort"), listing.is_reversed(), &snapshot.traffic);
@@ -127,7 +127,7 @@ pub(super) fn table(
     listing: Option<&Listing<'_>>,
     topics: &[proto::TopicListing],
     snapshot: Option<&Snapshot>,
-) -> Markup {
+) -> Html {
     let rows = topics.iter().map(|topic| row(visit, topic, snapshot));
     let heading = |column: &str, is_number| match listing.filter(|_| column != "Read by") {
         Some(listing) => listing.heading(column, is_number),
@@ -141,7 +141,7 @@ pub(super) fn table(
     }
 }
 
-fn row(visit: &Visit, topic: &proto::TopicListing, snapshot: Option<&Snapshot>) -> [Markup; 9] {
+fn row(visit: &Visit, topic: &proto::TopicListing, snapshot: Option<&Snapshot>) -> [Html; 9] {
     let traffic = snapshot.and_then(|snapshot| snapshot.traffic.topics.get(&topic.name));
     let replicas = snapshot.and_then(|snapshot| snapshot.replicas.topics.get(&topic.name));
     let readers = topic::readers(visit, snapshot, &topic.name);

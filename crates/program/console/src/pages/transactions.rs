@@ -1,6 +1,6 @@
 //! Transactions: the open ones that hold back consumers, and all transactional ids.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_doctor::blocking;
 use thalweg_notation::names;
 use thalweg_proto::admin::v1::{self as proto, TransactionOwner, TransactionState};
@@ -23,7 +23,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     Ok(Page::new("Transactions", content))
 }
 
-async fn open(visit: &Visit) -> Result<Markup, Problem> {
+async fn open(visit: &Visit) -> Result<Html, Problem> {
     let request = proto::ListBlockingTransactionsRequest::default();
     let mut listed = visit.gateway.admin().list_blocking_transactions(request).await?.into_inner();
     listed.transactions.sort_by_key(|open| std::cmp::Reverse(open.open_ms));
@@ -78,7 +78,7 @@ async fn open(visit: &Visit) -> Result<Markup, Problem> {
     })
 }
 
-async fn ids(visit: &Visit) -> Result<Markup, Problem> {
+async fn ids(visit: &Visit) -> Result<Html, Problem> {
     let request = proto::ListTransactionsRequest {
         page_size: PAGE_ROWS as u32,
         page_token: visit.text("after").to_owned(),

@@ -6,23 +6,18 @@
 use axum::response::{IntoResponse, Response};
 use http::request::Parts as Head;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use thalweg_telemetry::ops::Guard;
 
-use crate::Options;
 use crate::media::text;
 use crate::problem::Problem;
 
 const EXPOSED: &str = "thalweg-next, thalweg-warning, thalweg-error, thalweg-retriable";
 
-pub(crate) fn check_site(options: &Options, head: &Head) -> Result<(), Problem> {
+pub(crate) fn check_site(guard: &Guard, head: &Head) -> Result<(), Problem> {
     let of = |name| text(&head.headers, name);
     let is_link = head.method == Method::GET && of("sec-fetch-mode") == Some("navigate");
-    let is_allowed = match (of("origin"), of("sec-fetch-site")) {
-        (Some(origin), _) if is_named(options, origin) => true,
-        (_, Some(site)) => matches!(site, "same-origin" | "none") || is_link,
-        (Some(origin), None) => origin.split_once("://").is_some_and(|it| Some(it.1) == of("host")),
-        (None, None) => true,
-    };
-    if is_allowed {
+    let is_by_person = of("sec-fetch-site").is_some_and(|site| site == "none" || is_link);
+    if is_by_person || guard.allows_sender(&head.headers) {
         Ok(())
     } else {
         Err(Problem::forbidden(
@@ -30,15 +25,6 @@ pub(crate) fn check_site(options: &Options, head: &Head) -> Result<(), Problem> 
              gateway.http.origins",
         ))
     }
-}
-
-pub(super) fn is_named(options: &Options, origin: &str) -> bool {
-    options.origins.iter().any(|named| {
-        let named = named.trim_end_matches('/').to_ascii_lowercase();
-        // A browser leaves the scheme's own port out.
-        let own_port = if named.starts_with("https:") { ":443" } else { ":80" };
-        named.strip_suffix(own_port).unwrap_or(&named).eq_ignore_ascii_case(origin)
-    })
 }
 
 /// For a site that [`check_site`] has let through.
@@ -53,8 +39,8 @@ pub(crate) fn preflight(request: &HeaderMap) -> Response {
 }
 
 /// Lets a named site read the response.
-pub(crate) fn allow(options: &Options, request: &HeaderMap, response: &mut HeaderMap) {
-    let is_allowed = |origin: &&HeaderValue| origin.to_str().is_ok_and(|it| is_named(options, it));
+pub(crate) fn allow(guard: &Guard, request: &HeaderMap, response: &mut HeaderMap) {
+    let is_allowed = |origin: &&HeaderValue| origin.to_str().is_ok_and(|it| guard.is_named(it));
     if let Some(origin) = request.get(header::ORIGIN).filter(is_allowed) {
         response.extend([
             (header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone()),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_types::access::Operation;
 
@@ -87,7 +87,7 @@ fn basis(lost: &[proto::PartitionLag]) -> Basis {
     Basis::of(&lost.iter().map(|it| (&it.topic, it.partition)).collect::<BTreeSet<_>>())
 }
 
-fn loss(group: &str, partition_count: usize) -> Markup {
+fn loss(group: &str, partition_count: usize) -> Html {
     html! { p {
         "The group " strong { (text::name(group)) } " loses its committed offsets in " (text::counted(partition_count, "partition"))
         ". Its consumers then start where " code { "auto.offset.reset" } " says, and so skip records or read them again."

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_queue_admin::{Choice, IfMissing, Letter, Pending, Redrive};
 
 use super::Field::Given;
@@ -131,7 +131,7 @@ impl Chosen {
     }
 
     /// A field for the confirmation's form, so that it never takes more letters than the preview has said.
-    fn limit(&self) -> Markup {
+    fn limit(&self) -> Html {
         html! { input type="hidden" form=(CONFIRMATION_ID) name="count" value=(self.count); }
     }
 

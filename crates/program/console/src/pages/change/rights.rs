@@ -1,6 +1,6 @@
 //! Changes users, roles, ACLs and quotas.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_notation::{rights, units};
 use thalweg_proto::common::v1::ErrorDetail;
 use thalweg_proto::security::v1 as proto;
@@ -251,7 +251,7 @@ pub(super) async fn quota(visit: &Visit, is_set: bool) -> Result<Plan<'_>, Probl
 }
 
 fn of_security<'a>(
-    effect: Markup,
+    effect: Html,
     command: Command,
     apply: impl Future<Output = Result<(), Problem>> + Send + 'a,
 ) -> Plan<'a> {

@@ -4,7 +4,7 @@ use std::num::NonZeroU32;
 use std::ops::Range;
 
 use futures_util::{StreamExt as _, stream};
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_doctor::growth;
 use thalweg_doctor::readers::NAMED_GROUPS_MAX;
 use thalweg_notation::{amounts, units};
@@ -292,7 +292,7 @@ async fn logs(visit: &Visit) -> Result<Vec<Option<Range<i64>>>, Problem> {
     })
 }
 
-async fn loss(visit: &Visit, name: &str, logs: &[Option<Range<i64>>]) -> Markup {
+async fn loss(visit: &Visit, name: &str, logs: &[Option<Range<i64>>]) -> Html {
     let count: Option<i64> = logs.iter().map(|log| log.as_ref().map(|it| it.end - it.start)).sum();
     let report = visit.shared.survey.report(visit.now_ms()).await;
     let readers = topic::readers(visit, report.snapshot.as_deref(), name);

@@ -1,6 +1,6 @@
 //! The top of the first screen: what is going on, and one line that unfolds to the findings of `thalweg doctor`.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_doctor::{Finding, Severity};
 use thalweg_proto::admin::v1 as proto;
 
@@ -15,7 +15,7 @@ pub(super) fn section(
     all: &[&Finding],
     behind: Option<&[proto::GroupLag]>,
     hides_trouble: bool,
-) -> Markup {
+) -> Html {
     let events = &snapshot.story.events;
     let (tone, line) = verdict(events, all, behind, hides_trouble);
     let (story, findings) = (story::section(snapshot), unfolding(tone, &line, all));
@@ -32,7 +32,7 @@ fn verdict(
     all: &[&Finding],
     behind: Option<&[proto::GroupLag]>,
     hides_trouble: bool,
-) -> (Tone, Markup) {
+) -> (Tone, Html) {
     let late = behind.into_iter().flatten().filter(|lag| lag.lag_ms >= Some(LAG_MS_BAD)).count();
     let untold = |it: &&&Finding| !events.iter().any(|event| tells(event, it));
     let worst = all.iter().find(untold).filter(|finding| finding.severity > Severity::Note);
@@ -69,7 +69,7 @@ fn tells(event: &Event, finding: &Finding) -> bool {
     }
 }
 
-fn unfolding(tone: Tone, line: &Markup, all: &[&Finding]) -> Markup {
+fn unfolding(tone: Tone, line: &Html, all: &[&Finding]) -> Html {
     let count = |severity| all.iter().filter(|finding| finding.severity == severity).count();
     let (notable, fine) = all.split_at(all.len() - count(Severity::Ok));
     let counts =
@@ -104,9 +104,13 @@ mod tests {
         let degraded = Finding::error("brokers", "broker 5 is degraded: disk full", "");
         let files = Finding::warning("open files", "broker 2 has an open file limit of 9", "");
         let down = [Event::Down(vec![4], Repair::AfterDelay)];
-        let line = |events: &[Event], all: &[&Finding]| verdict(events, all, Some(&[]), false).1.0;
+        let line = |events: &[Event], all: &[&Finding]| {
+            verdict(events, all, Some(&[]), false).1.into_string()
+        };
         assert!(line(&[], &[]).contains("All is well"));
-        assert!(verdict(&[], &[], Some(&[]), true).1.0.contains("Your permissions hide"));
+        assert!(
+            verdict(&[], &[], Some(&[]), true).1.into_string().contains("Your permissions hide")
+        );
         assert!(line(&[], &[&files]).contains("open file limit"));
         assert_eq!(line(&down, &[&offline, &files]), "Findings");
         assert!(line(&down, &[&offline, &degraded]).ends_with("Broker 5 is degraded: disk full."));

@@ -1,6 +1,6 @@
 //! The partitions that are moving between brokers, and those that wait.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_doctor::Watched;
 use thalweg_notation::{amounts, balance};
 use thalweg_proto::admin::v1 as proto;
@@ -11,7 +11,7 @@ use crate::html::widgets::{self, PAGE_ROWS, Tone, badge};
 use crate::survey::Snapshot;
 
 /// Empty while no move runs, waits or is held up.
-pub(super) fn section(snapshot: &Snapshot) -> Markup {
+pub(super) fn section(snapshot: &Snapshot) -> Html {
     let facts = &snapshot.facts;
     let without_controller = proto::DescribeBalanceResponse {
         moves: facts.moves.iter().map(|watched| sampled(snapshot, watched)).collect(),
@@ -61,7 +61,7 @@ fn sampled(snapshot: &Snapshot, watched: &Watched) -> proto::MoveProgress {
     }
 }
 
-fn row(one: &proto::MoveProgress, watched: &[Watched]) -> [Markup; 6] {
+fn row(one: &proto::MoveProgress, watched: &[Watched]) -> [Html; 6] {
     let proto::TopicPartition { topic, partition } = one.partition.clone().unwrap_or_default();
     let brokers = |ids: &[i32]| widgets::names(ids.iter().map(|id| widgets::broker_link(*id)));
     let stands_still = |it: &Watched| it.second.partition == one.partition && it.stands_still();

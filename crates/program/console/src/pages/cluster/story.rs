@@ -1,6 +1,6 @@
 //! Says in plain words what is going on, how far it has come, and what the operator can do.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_notation::balance;
 
 use crate::html::widgets::{self, PAGE_ROWS, Tone};
@@ -8,7 +8,7 @@ use crate::html::{findings, text};
 use crate::survey::{Event, Filling, Repair, Replicas, Snapshot};
 
 /// A paragraph for each event. The first one that explains the moves also has their progress.
-pub(super) fn section(snapshot: &Snapshot) -> Markup {
+pub(super) fn section(snapshot: &Snapshot) -> Html {
     let events = &snapshot.story.events;
     let with_progress = events.iter().position(Event::explains_moves);
     html! {
@@ -24,7 +24,7 @@ pub(super) fn section(snapshot: &Snapshot) -> Markup {
     }
 }
 
-fn told(event: &Event, replicas: &Replicas) -> (Tone, Markup, Markup) {
+fn told(event: &Event, replicas: &Replicas) -> (Tone, Html, Html) {
     match event {
         Event::Unwritable(needed) => unwritable(needed, replicas),
         Event::Down(ids, repair) => down(Brokers(ids), repair, replicas),
@@ -47,7 +47,7 @@ fn told(event: &Event, replicas: &Replicas) -> (Tone, Markup, Markup) {
     }
 }
 
-fn unwritable(needed: &[i32], replicas: &Replicas) -> (Tone, Markup, Markup) {
+fn unwritable(needed: &[i32], replicas: &Replicas) -> (Tone, Html, Html) {
     let Replicas { partition_count, unwritable_count, leaderless_count, .. } = *replicas;
     let verb = |count: usize, one, several| if count == 1 { one } else { several };
     let number = |count: usize| text::number(count as i64);
@@ -73,7 +73,7 @@ fn unwritable(needed: &[i32], replicas: &Replicas) -> (Tone, Markup, Markup) {
     (Tone::Bad, headline, rest)
 }
 
-fn down(who: Brokers<'_>, repair: &Repair, replicas: &Replicas) -> (Tone, Markup, Markup) {
+fn down(who: Brokers<'_>, repair: &Repair, replicas: &Replicas) -> (Tone, Html, Html) {
     let held = text::counted(who.held(replicas), "replica");
     let (its, them) = (who.either("its", "their"), who.them());
     let id = if let [id] = who.0 { id.to_string() } else { "ID".to_owned() };
@@ -100,7 +100,7 @@ fn down(who: Brokers<'_>, repair: &Repair, replicas: &Replicas) -> (Tone, Markup
     (Tone::Warning, who.headline("is down", "are down"), rest)
 }
 
-fn joined(who: Brokers<'_>, filling: Filling, replicas: &Replicas) -> (Tone, Markup, Markup) {
+fn joined(who: Brokers<'_>, filling: Filling, replicas: &Replicas) -> (Tone, Html, Html) {
     let them = who.them();
     let rest = match filling {
         Filling::UnderWay => html! {
@@ -117,7 +117,7 @@ fn joined(who: Brokers<'_>, filling: Filling, replicas: &Replicas) -> (Tone, Mar
 }
 
 /// Empty while no move runs, waits or is held up.
-fn progress(snapshot: &Snapshot) -> Markup {
+fn progress(snapshot: &Snapshot) -> Html {
     let (known, total) = (snapshot.facts.known_balance(), snapshot.story.bytes_to_copy);
     let moving_count = Some(snapshot.replicas.moving_count).filter(|count| *count > 0);
     let counted = moving_count.map(|count| format!("{} in progress", text::counted(count, "move")));
@@ -143,11 +143,11 @@ fn progress(snapshot: &Snapshot) -> Markup {
 struct Brokers<'a>(&'a [i32]);
 
 impl Brokers<'_> {
-    fn headline(self, one: &'static str, several: &'static str) -> Markup {
+    fn headline(self, one: &'static str, several: &'static str) -> Html {
         html! { (self.either("Broker ", "Brokers ")) (self.links()) " " (self.either(one, several)) "." }
     }
 
-    fn links(self) -> Markup {
+    fn links(self) -> Html {
         let list = |ids: &[i32]| widgets::names(ids.iter().map(|id| widgets::broker_link(*id)));
         match self.0.split_last() {
             Some((last, others)) if (1..PAGE_ROWS).contains(&others.len()) => {

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_proto::admin::v1::GroupLag;
 use thalweg_proto::consumer::v1::FoundRecord;
 use thalweg_proto::registry::v1::DecodeRecordsRequest;
@@ -74,7 +74,7 @@ pub(in crate::pages) async fn scan(
     Ok(count < LETTERS_COUNTED_MAX)
 }
 
-pub(super) async fn section(visit: &Visit, lag: &GroupLag) -> Result<Markup, Problem> {
+pub(super) async fn section(visit: &Visit, lag: &GroupLag) -> Result<Html, Problem> {
     if lag.dead_letter_topic.is_empty() {
         let advice = html! { p { "A job that is given up is dropped. Set " code { "errors.deadletterqueue.topic.name" } " to keep it." } };
         return Ok(widgets::empty("This queue keeps no dead letters.", advice));
@@ -95,7 +95,7 @@ pub(super) async fn section(visit: &Visit, lag: &GroupLag) -> Result<Markup, Pro
     )
 }
 
-fn filter(visit: &Visit, group: &str) -> Markup {
+fn filter(visit: &Visit, group: &str) -> Html {
     html! {
         form.inline role="search" action=(Route::Queue.path()) {
             (widgets::hidden_all(&Route::Queue.of_group(group).with("cause", visit.text("cause")).with("cause_like", visit.text("cause_like"))))
@@ -115,7 +115,7 @@ fn here(address: &Address) -> String {
     format!("{address}#letters")
 }
 
-async fn list(visit: &Visit, has_buttons: bool) -> Result<Markup, Problem> {
+async fn list(visit: &Visit, has_buttons: bool) -> Result<Html, Problem> {
     let (choice, skip) = (choice(visit)?, visit.number::<usize>("skip_letters")?.unwrap_or(0));
     let (mut count, mut newest_ms) = (0, 0);
     let (mut causes, mut shown) = (HashMap::<_, Failures>::new(), Vec::new());
@@ -183,7 +183,7 @@ async fn list(visit: &Visit, has_buttons: bool) -> Result<Markup, Problem> {
     })
 }
 
-fn cause_table(visit: &Visit, causes: HashMap<String, Failures>) -> Markup {
+fn cause_table(visit: &Visit, causes: HashMap<String, Failures>) -> Html {
     let mut causes: Vec<_> = causes.into_values().collect();
     causes.sort_by_key(|kind| (Reverse(kind.count), kind.first_ms));
     let row = |Failures { causes, count, first_ms, last_ms }: &Failures| {
@@ -204,7 +204,7 @@ fn cause_table(visit: &Visit, causes: HashMap<String, Failures>) -> Markup {
     }
 }
 
-async fn row(visit: &Visit, letter: &Letter, has_tick: bool, until: Instant) -> [Markup; 6] {
+async fn row(visit: &Visit, letter: &Letter, has_tick: bool, until: Instant) -> [Html; 6] {
     let Origin { topic, partition, offset } = &letter.origin;
     let line = |content| html! { div.line { (content) } };
     let why = |reason: &str| [html! {}, line(html! { span.quiet { (text::sentence(reason)) } })];

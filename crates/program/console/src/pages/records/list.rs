@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_proto::admin::v1::TopicDescription;
 use thalweg_proto::consumer::v1::{SearchOrder, SearchRequest};
 use tokio::time::Instant;
@@ -27,7 +27,7 @@ const PROGRESS: [&str; 6] = ["rest", "room", "total", "failed", "undecided", "op
 
 /// What one request has found, and the counts of the whole search.
 struct Step {
-    rows: Vec<Markup>,
+    rows: Vec<Html>,
     left: Ranges,
     /// Rows that the page still has room for.
     room: usize,
@@ -106,7 +106,7 @@ async fn search(
     Ok(step)
 }
 
-fn result(visit: &Visit, topic: &TopicDescription, table: &Table<'_>, step: &Step) -> Markup {
+fn result(visit: &Visit, topic: &TopicDescription, table: &Table<'_>, step: &Step) -> Html {
     let first = PROGRESS.into_iter().fold(visit.address.clone(), Address::without);
     let is_onwards = query::order(visit) == SearchOrder::OldestFirst;
     let (this, other) = if is_onwards { ("Oldest", "newest") } else { ("Newest", "oldest") };
@@ -131,7 +131,7 @@ fn result(visit: &Visit, topic: &TopicDescription, table: &Table<'_>, step: &Ste
     }
 }
 
-fn progress(visit: &Visit, step: &Step) -> Markup {
+fn progress(visit: &Visit, step: &Step) -> Html {
     let searched = step.total_offsets - reading::offset_count(&step.left.open);
     html! {
         p role="status" {
@@ -151,7 +151,7 @@ fn progress(visit: &Visit, step: &Step) -> Markup {
 }
 
 /// The link to the rest, or why there is none.
-fn onwards(visit: &Visit, topic: &TopicDescription, step: &Step, first: Address) -> Markup {
+fn onwards(visit: &Visit, topic: &TopicDescription, step: &Step, first: Address) -> Html {
     let counts = first
         .clone()
         .with("total", step.total_offsets)

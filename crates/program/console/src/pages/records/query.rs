@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use futures_util::{StreamExt as _, stream};
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_client_core::partitioner::partition_of;
 use thalweg_notation::{Key, StartAt, start_of_last};
 use thalweg_proto::admin::v1::TopicDescription;
@@ -37,7 +37,7 @@ pub(super) struct Ranges {
 }
 
 /// With the topic and the chosen columns, which the form keeps.
-pub(super) fn filter_fields(visit: &Visit) -> Markup {
+pub(super) fn filter_fields(visit: &Visit) -> Html {
     let kept = visit.address.route().of_topic(visit.text("topic"));
     let columns = Table::of(&visit.address).map(|table| table.chosen().to_vec());
     html! {

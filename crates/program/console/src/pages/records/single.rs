@@ -1,6 +1,6 @@
 //! One record: key, value and headers. The script shows the same below a row of a list.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_proto::common::v1::IsolationLevel::ReadCommitted;
 use thalweg_queue_admin::Letter;
 
@@ -86,7 +86,7 @@ fn list(visit: &Visit, topic: &str) -> Address {
     back.unwrap_or_else(|| Route::Records.of_topic(topic))
 }
 
-fn as_letter(letter: &Letter) -> Markup {
+fn as_letter(letter: &Letter) -> Html {
     let origin = &letter.origin;
     let job = super::address_of(&text::shortened(&origin.topic), origin.partition, origin.offset);
     html! {
@@ -97,7 +97,7 @@ fn as_letter(letter: &Letter) -> Markup {
     }
 }
 
-fn headers(record: &Excerpt, tree: &mut Tree<'_>) -> Markup {
+fn headers(record: &Excerpt, tree: &mut Tree<'_>) -> Html {
     let entry = |(name, value): &(Payload, Option<Payload>)| {
         let field =
             name.whole_text().map(|name| Part::Headers.whole().then(Step::Member(name.to_owned())));

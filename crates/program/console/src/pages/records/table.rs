@@ -1,6 +1,6 @@
 //! A list of records, with a column for each field that the user has chosen or that the filter names.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_notation::amounts;
 use thalweg_proto::consumer::v1::FoundRecord;
 use thalweg_queue_admin::Letter;
@@ -57,7 +57,7 @@ impl<'a> Table<'a> {
     }
 
     /// The script finds it by its id.
-    pub(super) fn with_rows(&self, id: &str, name: &str, rows: &[Markup]) -> Markup {
+    pub(super) fn with_rows(&self, id: &str, name: &str, rows: &[Html]) -> Html {
         let without = |field| {
             let others = self.chosen().iter().filter(|it| *it != field);
             self.address.clone().without("open").with_all("column", others)
@@ -91,7 +91,7 @@ impl<'a> Table<'a> {
         }
     }
 
-    pub(super) fn row(&self, found: &FoundRecord) -> Markup {
+    pub(super) fn row(&self, found: &FoundRecord) -> Html {
         let Some(record) = &found.record else { return html! {} };
         let (partition, offset, wanted) =
             (found.partition, record.offset, self.address.get("contains"));
@@ -99,7 +99,7 @@ impl<'a> Table<'a> {
         let line = |bytes: Option<&[u8]>| {
             payload::line(bytes.map(|it| Payload::cut(it, bytes_max)).as_ref(), wanted)
         };
-        let cell = |heading: &str, content: Markup| html! { td data-heading=(heading) { div.line { (content) } } };
+        let cell = |heading: &str, content: Html| html! { td data-heading=(heading) { div.line { (content) } } };
         let [key, value] =
             Payload::key_and_value(found, bytes_max).map(|it| payload::line(it.as_ref(), wanted));
         let letter = Letter::of(record);
@@ -143,7 +143,7 @@ impl<'a> Table<'a> {
     }
 
     /// A row that is not a record.
-    pub(super) fn note(&self, content: Markup) -> Markup {
+    pub(super) fn note(&self, content: Html) -> Html {
         let column_count = if self.fields.is_empty() { 6 } else { 4 + self.fields.len() };
         html! { tr { td.quiet colspan=(column_count) { (content) } } }
     }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use thalweg_proto::common::v1::IsolationLevel::ReadCommitted;
 use thalweg_proto::consumer::v1::{
     OffsetSpec, SearchOrder, SearchRange, SearchRequest, SearchResponse,
@@ -86,7 +86,7 @@ impl Tail {
     }
 
     /// The rows for the records that have arrived since the last poll, newest first.
-    pub(crate) async fn next(&mut self, visit: &Visit) -> Result<Markup, Problem> {
+    pub(crate) async fn next(&mut self, visit: &Visit) -> Result<Html, Problem> {
         let (topic, table) = (visit.required("topic")?, Table::of(&visit.address)?);
         if !std::mem::replace(&mut self.has_begun, true) {
             self.partitions = super::partitions(visit, &topic::describe(visit).await?)?;
