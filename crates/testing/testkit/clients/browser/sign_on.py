@@ -1,5 +1,6 @@
-"""Single sign-on at two gateways of one cluster, and `thalweg login`. The provider sends the browser back to the second gateway."""
+"""Single sign-on at two gateways of one cluster, and `thalweg login`. The provider sends the browser back to nginx, which is before the second gateway."""
 
+import json
 import os
 import re
 import stat
@@ -7,10 +8,12 @@ import subprocess
 import tempfile
 import time
 from pathlib import Path
+from typing import Any
+from urllib.parse import urljoin
 
 from playwright.sync_api import expect
 
-from providers import LONG_SECONDS, Keycloak, OidcProvider
+from providers import CROWD, LONG_SECONDS, Dex, Keycloak, OidcProvider
 from visitor import Visitor, visit
 
 SHORT_SECONDS = 3
@@ -18,7 +21,7 @@ SHORT_SECONDS = 3
 SKEW_SECONDS = 2
 SESSION = "__Host-thalweg-session"
 
-AnyProvider = OidcProvider | Keycloak
+AnyProvider = OidcProvider | Keycloak | Dex
 
 
 def cookie_names(person: Visitor) -> list[str]:
@@ -68,7 +71,7 @@ def a_late_form_keeps_its_values(person: Visitor, provider: AnyProvider) -> None
     assert person.run("thalweg consume salaries") == value + "\n"
 
 
-def a_live_page_loses_a_group(person: Visitor, provider: AnyProvider) -> None:
+def a_live_page_loses_a_group(person: Visitor, provider: OidcProvider | Keycloak) -> None:
     provider.set_lifetime(SHORT_SECONDS)
     person.open("/login/provider?next=/topics")
     expect(person.row("Topics", "salaries")).to_be_visible()
@@ -111,6 +114,52 @@ def a_page_that_reloads_at_the_logout_does_not_log_in_again(person: Visitor, pro
     is_carol(person)
 
 
+def a_person_in_200_groups_logs_in_and_out(person: Visitor, provider: OidcProvider | Dex) -> None:
+    context, arguments = person.page.context, person.arguments
+    context.clear_cookies()
+    provider.set_member(True, CROWD)
+    provider.set_lifetime(SHORT_SECONDS if isinstance(provider, OidcProvider) else LONG_SECONDS)
+    person.open("/login/provider?next=/topics")
+    provider.sign_in(person.page)
+    is_carol(person)
+    provider.set_lifetime(LONG_SECONDS)
+    assert {SESSION, SESSION + "-2", SESSION + "-3"} <= set(cookie_names(person))
+    window = context.new_page()
+    window.goto(arguments.other_gateway + "/topics")
+    # With the short token, both windows renew it at the same moment. Each must then be live again, also behind nginx.
+    if isinstance(provider, OidcProvider):
+        time.sleep(SHORT_SECONDS + SKEW_SECONDS)
+    person.run(f"thalweg topic create crowded; thalweg acl allow Group:{CROWD[-1]} read,write --topic crowded")
+    for page in (person.page, window):
+        expect(page.get_by_role("rowheader", name="crowded")).to_be_visible()
+    person.open("/topic/write?topic=crowded")
+    person.page.locator("textarea[name=value]").fill("one")
+    person.submit("Write the record", {})
+    person.notice("The record is written")
+
+    copies = context.cookies()
+    person.submit("Log out", {})
+    expect(window.get_by_role("heading", level=1)).to_have_text("Log in")
+    window.close()
+    assert cookie_names(person) == ["__Host-thalweg-token"]
+    for gateway in (arguments.console, arguments.other_gateway):
+        context.add_cookies(copies)
+        person.page.goto(gateway + "/topics")
+        expect(person.page.get_by_role("heading", level=1)).to_have_text("Log in")
+
+    assert context.browser is not None
+    with context.browser.new_context(ignore_https_errors=True, java_script_enabled=False) as without_script:
+        page = without_script.new_page()
+        page.goto(arguments.console + "/login/provider?next=/topics")
+        provider.sign_in(page)
+        for _ in ("the second cookie", "the third"):
+            expect(page.get_by_role("heading", level=1)).to_have_text("Logging in")
+            with page.expect_navigation():
+                page.get_by_role("button", name="Continue").click()
+        expect(page.get_by_role("banner")).to_contain_text("carol")
+    provider.set_member(True)
+
+
 def a_login_returns_only_to_the_console(person: Visitor) -> None:
     for elsewhere in ("//example.com/", "https://example.com/", "/login/provider", "/topics?filter=" + "x" * 5000):
         answer = person.page.request.get(person.arguments.console + "/login/provider", params={"next": elsewhere})
@@ -121,7 +170,7 @@ def callback(person: Visitor) -> str:
     """Where the provider sends a browser that it knows."""
     url = person.arguments.console + "/login/provider"
     while "/login/callback?" not in url:
-        url = person.page.request.get(url, max_redirects=0).headers["location"]
+        url = urljoin(url, person.page.request.get(url, max_redirects=0).headers["location"])
     return url
 
 
@@ -134,7 +183,7 @@ def a_callback_works_once_and_only_in_its_browser(person: Visitor, provider: Any
     person.page.goto(re.sub("state=[^&]*", "state=forged", mine))
     is_refused(person, "has not begun the login with this state")
     person.check()
-    person.page.goto(re.sub(r"\biss=[^&]*", "iss=https://other.example", other))
+    person.page.goto(re.sub(r"\biss=[^&]*", "", other) + "&iss=https://other.example")
     is_refused(person, "calls itself", "other.example")
     assert person.page.request.get(mine).url == person.arguments.console + "/"
     context.clear_cookies(name=re.compile("thalweg"))
@@ -227,7 +276,7 @@ class Terminal:
     def write_profile(self, more: str, client: str = "cli") -> None:
         ca = self.person.environment["THALWEG_CA"]
         keys = {"bootstrap": self.person.arguments.grpc, "ca": ca, "issuer": self.provider.issuer, "issuer_ca": ca, "client_id": client}
-        (self.folder / "profiles.toml").write_text("[work]\n" + "".join(f'{key} = "{value}"\n' for key, value in keys.items()) + more)
+        (self.folder / "profiles.toml").write_text("[work]\n" + "".join(f'{key} = "{value}"\n' for key, value in keys.items()) + self.provider.profile + more)
 
     def start(self, line: str) -> subprocess.Popen[str]:
         pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
@@ -243,8 +292,17 @@ class Terminal:
         self.end(self.start(line), code, *texts)
 
     def log_in(self) -> subprocess.Popen[str]:
+        return self.confirm(self.start("login"))
+
+    def age(self, used: float) -> Any:
+        """Lets this part of the stored token's lifetime have passed, and returns the stored login."""
+        file = self.folder / "logins/work.json"
+        stored = json.loads(file.read_text())
+        file.write_text(json.dumps(stored | {"received": time.time() - used * stored["lifetime"]}))
+        return stored
+
+    def confirm(self, process: subprocess.Popen[str]) -> subprocess.Popen[str]:
         """Confirms the code on another device."""
-        process = self.start("login")
         line = process.stderr.readline()
         found = re.fullmatch(r"Open (\S+) on any device, and enter the code (\S+)\n", line)
         assert found, line
@@ -256,7 +314,7 @@ class Terminal:
 
 
 def the_command_line_logs_in_and_stays_so(person: Visitor, provider: AnyProvider) -> None:
-    terminal, lifetime = Terminal(person, provider), 8
+    terminal, lifetime = Terminal(person, provider), provider.brief_seconds
     terminal.run("whoami", 2, "not logged in", "thalweg login --profile work")
     provider.set_lifetime(lifetime)
     terminal.end(terminal.log_in(), 0, "logged in as User:carol")
@@ -287,27 +345,89 @@ def the_command_line_logs_in_and_stays_so(person: Visitor, provider: AnyProvider
     terminal.run("login", 2, "only one of them")
     terminal.write_profile("")
     expired = re.sub(r'"received":[0-9.]+', '"received":1', stored.read_text())
-    terminal.run("logout", 0, "logged out")
-    assert not stored.exists()
-    stored.write_text(expired)
-    terminal.run("whoami", 2, "the login has ended", "invalid_grant")
+    if isinstance(provider, Dex):
+        terminal.run("logout", 1, "no endpoint that revokes tokens")
+        assert not stored.exists()
+    else:
+        terminal.run("logout", 0, "logged out")
+        assert not stored.exists()
+        stored.write_text(expired)
+        terminal.run("whoami", 2, "the login has ended", "invalid_grant")
     stored.write_text("{")
     terminal.run("whoami", 2, "damaged")
     terminal.run("logout", 0, "logged out")
     if isinstance(provider, OidcProvider):
         provider.control(change={"access_token": {"aud": "account"}})
-        terminal.end(terminal.log_in(), 1, "another audience", '"account"')
+        terminal.end(terminal.log_in(), 1, "another audience", '"account"', "sasl.token.audience")
         provider.control(change={}, down=True)
         terminal.run("login", 1, "cannot be reached")
         provider.control(down=False)
         assert not stored.exists()
 
 
+def await_state(provider: OidcProvider, name: str, value: int, cause: subprocess.Popen[str]) -> None:
+    while provider.control()[name] != value:
+        assert cause.poll() is None, cause.communicate()
+        time.sleep(0.05)
+
+
+def the_command_line_bears_the_habits_of_providers(person: Visitor, provider: OidcProvider) -> None:
+    terminal, secrets = Terminal(person, provider), person.arguments.secrets
+    terminal.write_profile("", client="confidential")
+    terminal.run("login", 1, "invalid_client", "client_secret_file")
+    profile = terminal.folder / "profiles.toml"
+    profile.write_text(re.sub("issuer_ca.*", "", profile.read_text()))
+    terminal.run("login", 1, "not signed by a trusted CA", "issuer_ca")
+    with_secret = f'client_secret_file = "{secrets}/client.secret"\n'
+    terminal.write_profile(with_secret, client="confidential")
+    provider.control(change={"access_token": {"iat": int(time.time()) - 300}})
+    terminal.end(terminal.log_in(), 0, "logged in as User:carol")
+    assert terminal.age(0.6)["lifetime"] <= LONG_SECONDS
+
+    # The two waits overlap. If the slow answer were lost, the next refresh would send a spent token.
+    provider.control(change={}, busy=1, polls=[], delay=4500)
+    slowed = Terminal(person, provider).start("login")
+    terminal.run("whoami", 0, "User:carol")
+    assert terminal.age(0.6)["received"] > time.time() - LONG_SECONDS / 2
+    await_state(provider, "busy", 0, slowed)
+    terminal.end(terminal.confirm(slowed), 0, "logged in")
+    polls = provider.control(delay=0)["polls"]
+    assert polls[1] - polls[0] > 5000, polls
+
+    # A refresh without the wanted token is not repeated while the old token is valid, and its refresh token is kept.
+    terminal.write_profile(with_secret + 'token_kind = "id"', client="confidential")
+    provider.control(change={"id_token": None}, refreshes=0)
+    for _ in range(2):
+        terminal.run("whoami", 0, "User:carol")
+    assert provider.control()["refreshes"] == 1
+    terminal.age(1.1)
+    terminal.run("whoami", 2, "no ID token", "thalweg login")
+    terminal.write_profile(with_secret, client="confidential")
+    terminal.run("whoami", 0, "User:carol")
+
+    # The same holds if the answer is lost, here because the command ends.
+    token = terminal.age(0.6)["token"]
+    provider.control(change={}, delay=60_000, refreshes=0)
+    interrupted = terminal.start("whoami")
+    await_state(provider, "refreshes", 1, interrupted)
+    interrupted.kill()
+    terminal.run("whoami", 0, "User:carol")
+    assert provider.control(delay=0)["refreshes"] == 1
+
+    # A signature that no known key has made lets the gateway read the keys again.
+    provider.control(keysDown=True, change={"access_token": token[:-8] + "A" * 8})
+    output = "".join(terminal.log_in().communicate(timeout=120))
+    assert "stored, but untested" in output and "sasl.token.keys" in output and "audience" not in output, output
+
+
 def main() -> None:
-    with visit("--other-gateway", "--issuer", "--secrets") as person:
+    with visit("--other-gateway", "--issuer", "--secrets", "--provider-pid") as person:
         arguments = person.arguments
         ca = f"{arguments.secrets}/ca.pem"
-        provider = (Keycloak if "/realms/" in arguments.issuer else OidcProvider)(arguments.issuer, ca)
+        kind = Keycloak if "/realms/" in arguments.issuer else Dex if arguments.issuer.endswith("/dex") else OidcProvider
+        provider = kind(arguments.issuer, ca)
+        if isinstance(provider, Dex):
+            provider.take_over(int(arguments.provider_pid), arguments.secrets, person.processes)
         if isinstance(provider, Keycloak):
             provider.prepare(arguments.console, Path(arguments.secrets, "client.secret").read_text())
         provider.set_member(True)
@@ -321,7 +441,8 @@ def main() -> None:
         """)
         a_login_begins_at_one_gateway_and_ends_at_another(person, provider)
         a_late_form_keeps_its_values(person, provider)
-        a_live_page_loses_a_group(person, provider)
+        if not isinstance(provider, Dex):
+            a_live_page_loses_a_group(person, provider)
         if isinstance(provider, Keycloak):
             provider.rotate_keys()
         a_logout_lasts(person, provider)
@@ -333,7 +454,11 @@ def main() -> None:
         a_callback_works_once_and_only_in_its_browser(person, provider)
         if isinstance(provider, OidcProvider):
             a_wrong_answer_names_its_cause(person, provider)
+        if not isinstance(provider, Keycloak):
+            a_person_in_200_groups_logs_in_and_out(person, provider)
         the_command_line_logs_in_and_stays_so(person, provider)
+        if isinstance(provider, OidcProvider):
+            the_command_line_bears_the_habits_of_providers(person, provider)
         person.open("/login")
 
 

@@ -4,7 +4,7 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of tests fail as tests do")]
 
-mod doors;
+pub(crate) mod doors;
 mod programs;
 mod reading;
 mod reconnecting;

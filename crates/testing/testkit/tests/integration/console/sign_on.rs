@@ -1,4 +1,4 @@
-//! Single sign-on with real providers: oidc-provider in `make test`, and Keycloak and oauth2-proxy in `make soak`.
+//! Single sign-on with real providers, behind nginx: oidc-provider in `make test`, and Keycloak, Dex and oauth2-proxy in `make soak`.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -7,12 +7,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use serde_json::json;
 use thalweg_testkit::documents::{self, Shell};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::secure::{ADMIN_PASSWORD, Files};
 use thalweg_testkit::{
     Cluster, Running, Shape, browser, clients_directory, finish, reserve_port, skip,
 };
+
+use crate::grpc_streams::doors::around_nginx;
 
 const GUIDE: &str = "docs/guides/single-sign-on.md";
 
@@ -24,6 +27,9 @@ const CLIENT_SECRET: &str = "planted+client:secret/%";
 
 /// As in `clients/browser/providers.py`.
 const KEYCLOAK_PASSWORD: &str = "a password of carol's";
+
+/// The same with bcrypt.
+const DEX_PASSWORD_HASH: &str = "$2a$10$QW9Iiz9ILaFuFIHz0iCdL.JNCeufQZVgUK6IJXsHDfNwy0LYsFAJ.";
 
 fn installed(path: &str, test: &str) -> Option<PathBuf> {
     let found = Some(clients_directory().join(path)).filter(|path| path.exists());
@@ -37,7 +43,7 @@ fn installed(path: &str, test: &str) -> Option<PathBuf> {
 fn people_log_in_at_oidc_provider() {
     let test = "console::sign_on::oidc_provider";
     let Some(packages) = installed("oidc-provider", test) else { return };
-    at_two_gateways(test, "", "/jwks", |files, address, console| {
+    at_two_gateways(test, "", "/jwks", &[], |files, address, console| {
         let mut node = Command::new("node");
         node.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/providers/provider.mjs"));
         node.arg(&packages).args([address.port().to_string(), files.path("")]);
@@ -55,6 +61,7 @@ fn people_log_in_at_keycloak() {
         test,
         "/realms/master",
         "/protocol/openid-connect/certs",
+        &[],
         |files, address, _| {
             // Keycloak writes to its own folder.
             let home = files.path("keycloak");
@@ -72,16 +79,51 @@ fn people_log_in_at_keycloak() {
     );
 }
 
-/// `provider` gets the address to listen on and the console's URL. `keys_path` follows the issuer.
+#[test]
+#[ignore = "Dex takes minutes to build; `make soak` runs it"]
+fn people_log_in_at_dex() {
+    let test = "console::sign_on::dex";
+    let Some(dex) = installed("dex", test) else { return };
+    let settings =
+        [("sasl.token.audience", "console,cli"), ("gateway.sso.scopes", "profile,groups")];
+    at_two_gateways(test, "/dex", "/keys", &settings, |files, address, console| {
+        let client = |id, back| json!({ "id": id, "name": id, "secret": CLIENT_SECRET, "redirectURIs": [back] });
+        // Dex calls other machines only for its connectors, and this has none.
+        let config = json!({
+            "issuer": format!("https://{address}/dex"),
+            "web": { "https": address, "tlsCert": files.path("server.pem"), "tlsKey": files.path("server.key") },
+            "storage": { "type": "sqlite3", "config": { "file": files.path("dex.db") } },
+            "logger": { "level": "warn" },
+            "oauth2": { "skipApprovalScreen": true },
+            "sessions": {},
+            "staticClients": [
+                client("console", format!("{console}/login/callback")),
+                client("cli", "/dex/device/callback".to_owned()),
+            ],
+            "enablePasswordDB": true,
+            "staticPasswords": [{
+                "email": "carol@example.com", "hash": DEX_PASSWORD_HASH, "userID": "1", "username": "Carol", "preferredUsername": "carol",
+            }],
+        });
+        let mut serve = Command::new(&dex);
+        serve.arg("serve").arg(files.write("dex.json", &config.to_string()));
+        serve.env("DEX_SESSIONS_ENABLED", "true").env("DEX_EXPAND_ENV", "false");
+        serve
+    });
+}
+
+/// `provider` gets the address to listen on and the console's URL. `keys_path` follows the issuer, and `settings` replace those of the gateways.
 fn at_two_gateways(
     test: &str,
     issuer_path: &str,
     keys_path: &str,
+    settings: &[(&str, &str)],
     provider: impl Fn(&Files, SocketAddr, &str) -> Command,
 ) {
     let (Some(script), Some(files)) = (browser("sign_on.py", test), Files::new(test)) else {
         return;
     };
+    let Some(nginx) = installed("nginx", test) else { return };
     let shape = Shape::new(1, 1, 2).coordinators(1).direct();
     let shape = files.settings().iter().fold(shape, |shape, (key, value)| shape.with(key, value));
     let Some(mut cluster) = Cluster::prepare(test, &shape) else { return };
@@ -89,19 +131,11 @@ fn at_two_gateways(
     let (provider_port, console_port) = (reserve_port(), reserve_port());
     let address = provider_port.local_addr().expect("it is bound");
     let issuer = format!("https://{address}{issuer_path}");
-    let console = format!("https://{}", console_port.local_addr().expect("it is bound"));
+    let front = console_port.local_addr().expect("it is bound");
+    let console = format!("https://{front}");
     files.write("admin.password", ADMIN_PASSWORD);
     let secret = files.write("client.secret", CLIENT_SECRET);
-    let mut provider = Running::start(provider(&files, address, &console).stdout(Stdio::null()));
-    let began = Instant::now();
-    while TcpStream::connect(address).is_err() {
-        assert!(began.elapsed() < PROVIDER_START_MAX, "the provider does not start");
-        assert!(
-            provider.0.try_wait().expect("it is our child").is_none(),
-            "the provider has ended"
-        );
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    let provider = listening(provider(&files, address, &console), address);
 
     let for_gateways = [
         ("operations.protocol", "SASL_SSL"),
@@ -116,15 +150,25 @@ fn at_two_gateways(
         ("gateway.sso.client_secret", &format!("file:{secret}")),
         ("gateway.sso.console_url", &console),
     ];
-    for (key, value) in for_gateways {
+    for (key, value) in for_gateways.iter().chain(settings) {
         gateways.into_iter().for_each(|gateway| cluster.set(gateway, key, value));
     }
     cluster.start_all();
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    runtime.spawn(forward(console_port, cluster.http(gateways[1])));
+    // Its buffers are the default ones. The steps of a large session's handover go to the other gateway.
+    let (certificate, key) = (files.path("server.pem"), files.path("server.key"));
+    let [other, main] = gateways.map(|gateway| cluster.http(gateway));
+    let server = format!(
+        "server {{ listen {front} ssl; ssl_certificate {certificate}; ssl_certificate_key {key}; proxy_set_header Host $http_host;
+           location / {{ proxy_pass https://{main}; }} location /login/continue {{ proxy_pass https://{other}; }} }}"
+    );
+    files.write("nginx.conf", &around_nginx(&server));
+    let mut nginx = Command::new(nginx);
+    nginx.args(["-e", "stderr", "-p", ".", "-c", "nginx.conf"]).current_dir(files.path(""));
+    let _nginx = listening(nginx, front);
     let arguments = [
         format!("--console={console}"),
-        format!("--other-gateway=https://{}", cluster.http(gateways[0])),
+        format!("--other-gateway=https://{other}"),
+        format!("--provider-pid={}", provider.0.id()),
         format!("--grpc=https://{}", cluster.grpc(1)),
         format!("--issuer={issuer}"),
         format!("--secrets={}", files.path("")),
@@ -140,15 +184,15 @@ fn at_two_gateways(
     }
 }
 
-/// The console's address is a setting, so it must be known before a gateway has chosen its port.
-async fn forward(port: tokio::net::TcpSocket, gateway: SocketAddr) {
-    let listener = port.listen(64).expect("it is bound");
-    while let Ok((mut browser, _)) = listener.accept().await {
-        tokio::spawn(async move {
-            let mut gateway = tokio::net::TcpStream::connect(gateway).await?;
-            tokio::io::copy_bidirectional(&mut browser, &mut gateway).await
-        });
+fn listening(mut command: Command, address: SocketAddr) -> Running {
+    let (mut process, began) = (Running::start(command.stdout(Stdio::null())), Instant::now());
+    let name = command.get_program().display();
+    while TcpStream::connect(address).is_err() {
+        assert!(began.elapsed() < PROVIDER_START_MAX, "{name} does not start");
+        assert!(process.0.try_wait().expect("it is our child").is_none(), "{name} has ended");
+        std::thread::sleep(Duration::from_millis(100));
     }
+    process
 }
 
 #[test]

@@ -92,7 +92,7 @@ fn proxy(name: &str, gateway: SocketAddr, arguments: &str, whole: fn(&str) -> St
     Door { address, _proxy: Box::new((process, port, directory)) }
 }
 
-fn around_nginx(server: &str) -> String {
+pub(crate) fn around_nginx(server: &str) -> String {
     // Only root may write to the default paths.
     let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
     let paths = paths.map(|name| format!("{name}_temp_path {name};")).join(" ");
