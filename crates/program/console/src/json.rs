@@ -1,23 +1,21 @@
-//! Takes JSON apart one level at a time, so that members keep their order and numbers their digits.
+//! Takes JSON apart without parsing it, so that members keep their order and numbers their digits. Other text gives other parts, but no
+//! failure. `serde_json` would refuse a whole record for one `NaN`, which Python writes.
 
 use std::borrow::Cow;
-use std::fmt;
 
-use serde::Deserializer as _;
-use serde::de::{MapAccess, Visitor};
-use serde_json::value::RawValue;
 use thalweg_notation::hidden::is_hidden;
 
 /// The name in quotes and the value of each member. Nothing, unless `json` is an object.
 pub(crate) fn members(json: &str) -> impl Iterator<Item = (&str, &str)> {
-    let read = || serde_json::Deserializer::from_str(json).deserialize_map(Members);
-    json.starts_with('{').then(read).and_then(Result::ok).into_iter().flatten()
+    split(inside(json, '{', '}'), b',').filter_map(|member| {
+        let mut parts = split(member, b':');
+        Some((parts.next()?, parts.next()?))
+    })
 }
 
 /// Nothing, unless `json` is a list.
 pub(crate) fn items(json: &str) -> impl Iterator<Item = &str> {
-    let read = || serde_json::from_str::<Vec<&RawValue>>(json);
-    json.starts_with('[').then(read).and_then(Result::ok).into_iter().flatten().map(RawValue::get)
+    split(inside(json, '[', ']'), b',')
 }
 
 /// The text of a string. `None` for other JSON.
@@ -56,20 +54,34 @@ pub(crate) fn unescaped(mut json: &str) -> String {
     plain + json
 }
 
-/// A map would drop the members whose names repeat.
-struct Members;
+fn inside(json: &str, open: char, close: char) -> &str {
+    json.strip_prefix(open).and_then(|rest| rest.strip_suffix(close)).unwrap_or_default().trim()
+}
 
-impl<'a> Visitor<'a> for Members {
-    type Value = Vec<(&'a str, &'a str)>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let entries = std::iter::from_fn(|| map.next_entry::<&RawValue, &RawValue>().transpose());
-        entries.map(|entry| entry.map(|(name, value)| (name.get(), value.get()))).collect()
-    }
+/// Splits at each `separator` outside strings and brackets.
+fn split(mut rest: &str, separator: u8) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        let (mut depth, mut is_string, mut is_escaped) = (0_usize, false, false);
+        let end = rest.bytes().position(|byte| {
+            match byte {
+                _ if is_escaped => is_escaped = false,
+                b'\\' => is_escaped = true,
+                b'"' => is_string = !is_string,
+                _ if is_string => {}
+                b'{' | b'[' => depth += 1,
+                b'}' | b']' => depth = depth.saturating_sub(1),
+                _ => return byte == separator && depth == 0,
+            }
+            false
+        });
+        let part;
+        (part, rest) = match end {
+            Some(end) => (&rest[..end], &rest[end + 1..]),
+            None if rest.is_empty() => return None,
+            None => (rest, ""),
+        };
+        Some(part.trim())
+    })
 }
 
 #[cfg(test)]

@@ -108,7 +108,7 @@ fn a_refusal_names_the_rule_and_the_command_that_changes_it() {
     node.apply(SecurityFact::RuleAdded(deny.clone()));
     let message = node.authorizer.check(&alice(), right).unwrap_err().message;
     assert!(message.contains(&deny.to_string()), "{message}");
-    let command = "thalweg acl remove 'User:*' All --topic ord --prefix --host '10.0.0.0/8' --deny";
+    let command = "thalweg acl remove 'User:*' All --topic ord --prefix --host 10.0.0.0/8 --deny";
     assert!(message.ends_with(command), "{message}");
 }
 
