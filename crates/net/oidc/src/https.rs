@@ -39,5 +39,6 @@ impl Https {
 pub(crate) async fn send(request: RequestBuilder) -> Result<(StatusCode, String), Error> {
     let request = request.header(header::ACCEPT, "application/json, application/jwk-set+json");
     let (status, body) = exchange(request, BODY_BYTES_MAX).await?;
-    Ok((status, String::from_utf8_lossy(&body).trim_start_matches('\u{feff}').to_owned()))
+    let text = thalweg_text::decode(&body, thalweg_text::UTF_8);
+    Ok((status, text.map_err(|malformed| Error::Other(malformed.to_string()))?.into_owned()))
 }

@@ -108,6 +108,11 @@ fn quoted(word: &str) -> Option<String> {
     if word.len() > WORD_BYTES_MAX || word.contains('\0') {
         return None;
     }
+    // `shlex` quotes a config such as `retention.ms=7`, which could be an assignment only as a command's first word.
+    let is_plain = |part: &str| shlex::try_quote(part).is_ok_and(|quoted| quoted == part);
+    if word.split('=').all(is_plain) && !word.contains(is_hidden) {
+        return Some(word.to_owned());
+    }
     let (mut text, mut start) = (String::new(), 0);
     for (at, hidden) in word.match_indices(is_hidden) {
         text += &shlex::try_quote(&word[start..at]).ok()?;

@@ -6,7 +6,7 @@
 //! The first cookie is never in a page. It has the nonce, without which the rest cannot be decrypted.
 
 use axum::response::Response;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderValue, header};
 use maud::html;
 
 use crate::html::{Page, widgets};
@@ -16,6 +16,9 @@ use crate::server::{self, with_cookies};
 use crate::session::{PART_BYTES_MAX, SessionKey};
 use crate::visit::Visit;
 use crate::{cookies, passes};
+
+/// Time for another window to finish its steps.
+const PAUSE_SECONDS_MIN: u8 = 4;
 
 /// Replaces the browser's session, or deletes it if `session` is empty. The browser ends up at `next`.
 pub(crate) fn begin(visit: &Visit, session: &str, next: &Address) -> Response {
@@ -34,12 +37,29 @@ pub(crate) fn go_on(visit: &Visit, headers: &HeaderMap) -> Response {
     let (parts, guard) = (&visit.shared.parts, &visit.shared.guard);
     let (rest, next) = (visit.text("rest"), login::next(visit.text("next")));
     let whole = cookies::session(headers, guard) + rest;
-    // If the rest does not fit the cookies, another window of this browser is handing over a later session.
-    if rest.is_empty() || SessionKey::of(&parts.feed).open(&whole, parts.clock.now()).is_none() {
+    if rest.is_empty() {
         return server::redirect(&next);
+    }
+    // If the rest does not fit the cookies, another window of this browser is handing over a later session.
+    if SessionKey::of(&parts.feed).open(&whole, parts.clock.now()).is_none() {
+        return give_way(visit, &next);
     }
     let (part, response) = step(visit, rest, &next);
     with_cookies(cookies::extend_session(part, headers, guard), response)
+}
+
+/// A page that found half a session would begin another login, which would break the other window's in turn. The pause is random, because
+/// both windows may give way.
+fn give_way(visit: &Visit, next: &Address) -> Response {
+    let content =
+        html! { div.login { h1 { "Logging in" } p { a href=(next.to_string()) { "Continue" } } } };
+    let mut response = server::page(visit, &Page::new("Logging in", content));
+    let [chance] = cookies::random();
+    let refresh = format!("{}; url={next}", PAUSE_SECONDS_MIN + chance % PAUSE_SECONDS_MIN);
+    response
+        .headers_mut()
+        .extend(HeaderValue::try_from(refresh).ok().map(|value| (header::REFRESH, value)));
+    response
 }
 
 /// The next part of `rest`, and the answer that has room for it. A redirect's address is a header too.

@@ -2,6 +2,7 @@
 
 mod balance;
 mod features;
+mod floor;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod hold;

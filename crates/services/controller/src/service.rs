@@ -219,7 +219,7 @@ impl Controller {
         }
         if is_alone {
             // Its nodes are in this process.
-            state.upgrade.allow_raise();
+            state.upgrade.allow_raise(true);
         }
         let quorum = Arc::new(quorum);
         let (calls, active) = DecisionTask::new(
@@ -328,8 +328,7 @@ impl Handle {
     #[inline(never)]
     pub fn join(&self) -> BoxFuture<'_, Result<(), StartError>> {
         Box::pin(async {
-            let upgrade = self.server.upgrade();
-            let at_floor = || upgrade.await_floor(&self.server, &self.quorum, self.session_timeout);
+            let at_floor = || self.server.await_floor(self.session_timeout);
             // An older voter may never elect a leader together with this one.
             tokio::try_join!(self.form_and_await_leader(), at_floor().err_into())?;
             // An empty disk learns of the cluster only now.

@@ -18,7 +18,6 @@ use thalweg_metadata_core::StaticConfigs;
 use thalweg_metadata_feed::Feed;
 use thalweg_panics::essential;
 use thalweg_routes::{ClientRef, RoutedBrokers, RoutedCoordinators, RoutedVerifier};
-use thalweg_rpc::Error;
 use thalweg_txn_core::TransactionConfig;
 use thalweg_types::{
     CoordinatorKey, ErrorCode, GroupId, NodeId, OFFSETS_TOPIC, TopicPartition, Uuid,

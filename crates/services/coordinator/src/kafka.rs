@@ -87,10 +87,10 @@ mod tests {
     use thalweg_kafka::Response;
     use thalweg_kafka::messages::offset_fetch::OffsetFetchRequestGroup;
     use thalweg_kafka::messages::{
-        EndTxnRequest, HeartbeatRequest, JoinGroupRequest, OffsetFetchRequest, SyncGroupRequest,
+        HeartbeatRequest, JoinGroupRequest, OffsetFetchRequest, SyncGroupRequest,
     };
     use thalweg_metadata_core::Image;
-    use thalweg_types::{Caller, CoordinatorKey, ErrorCode};
+    use thalweg_types::{Caller, ErrorCode};
 
     use super::*;
     use crate::testing;

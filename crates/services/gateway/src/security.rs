@@ -11,7 +11,6 @@ mod users;
 use std::sync::Arc;
 
 use thalweg_login::Authenticator;
-use thalweg_metadata_core::Image;
 use thalweg_metadata_core::access::{Altered, SecurityChange};
 use thalweg_metadata_feed::rights as wire;
 use thalweg_proto::security::v1 as proto;

@@ -80,7 +80,10 @@ fn well() -> Facts {
         },
         now_ms: 10_050,
         asked_for_ms: 60,
-        blocking: Some(Ok(Default::default())),
+        blocking: Some(Ok(proto::ListBlockingTransactionsResponse {
+            filtered: Some(false),
+            ..Default::default()
+        })),
         bucket: Ok(Default::default()),
         mirrors: Ok(Default::default()),
         balance: Some(Ok(Default::default())),

@@ -1,12 +1,10 @@
 //! `thalweg topic compact`, and compaction in `doctor` and the metrics.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use thalweg_testkit::cluster::get;
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{
-    Cluster, FileSystem, Server, Shape, SmallDisk, Watched, finish, wait_repeatable,
-};
+use thalweg_testkit::{Cluster, FileSystem, Server, Shape, SmallDisk, Watched, wait_repeatable};
 
 use crate::shell::{Shell, assert_says};
 

@@ -233,7 +233,7 @@ impl Broker {
                 self.registered(env);
             }
             (Asked::Heartbeat { sent_at }, Told::Heartbeat { fenced, may_shut_down, time }) => {
-                if time.is_some() {
+                if let Some(time) = time {
                     self.clock(env).follow(time, sent_at);
                 }
                 if may_shut_down && self.wants_shutdown {

@@ -103,13 +103,15 @@ fn a_release_is_refused_for_a_wrong_program_tag_or_folder() {
 #[test]
 fn the_scripts_keep_choices_in_env_however_it_was_saved_and_need_no_tool_that_macos_lacks() {
     let Some(shell) = Shell::open("the choices of a Compose cluster") else { return };
-    // This stand-in for Docker has the image, and no containers.
+    // This stand-in for Docker has the image, and one gateway.
     let trial = r#"
         cp -R "$SOURCE/scripts" .
         mkdir deploy
         docker() {
             case "$*" in
-                "image inspect "*:latest | "ps "* | "compose "*) ;;
+                "ps "*service=gateway*) echo gateway ;;
+                "inspect "*Health*) echo healthy ;;
+                "image inspect "*:latest | "ps "* | "exec "* | "compose "*) ;;
                 *) false ;;
             esac
         }

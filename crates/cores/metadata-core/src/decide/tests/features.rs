@@ -145,7 +145,7 @@ fn a_cluster_below_the_floor_is_raised_and_its_users_topics_give_up_the_reserved
     assert!(!cluster.image.is_below_floor() && previous().is_older() && previous().reaches_floor());
     let topic_id = cluster.create_on("taken", &[1], &[]);
     cluster.create_on("__schemas-renamed-1", &[1], &[]);
-    let name = |text| TopicName::new(text).unwrap();
+    let name = |text| thalweg_types::TopicName::new(text).unwrap();
     let denial = crate::access::Rule {
         resource: thalweg_types::access::ResourceType::Topic,
         pattern: crate::access::Pattern::Literal,

@@ -55,15 +55,15 @@ fn a_change_costs_its_own_bytes_until_changes_have_doubled_the_file() {
 
 #[test]
 fn a_grown_checkpoint_says_the_same_as_one_that_is_written_whole() {
-    let steps: [fn(&LogDir, &[Arc<Log>]); 4] = [
-        |dir, logs| logs[..3].iter().for_each(|log| commit_one(dir, log)),
-        |dir, _| dir.write_all_behind().unwrap(),
-        |dir, _| dir.delete(&id(1)).unwrap(),
-        |dir, _| _ = new_log(dir, LOG_COUNT),
-    ];
     let (bench, dir, logs) = crowded();
+    let steps: [&dyn Fn(); 4] = [
+        &|| logs[..3].iter().for_each(|log| commit_one(&dir, log)),
+        &|| dir.write_all_behind().unwrap(),
+        &|| dir.delete(&id(1)).unwrap(),
+        &|| _ = new_log(&dir, LOG_COUNT),
+    ];
     for step in steps {
-        step(&dir, &logs);
+        step();
         commit_one(&dir, &logs[9]);
         bench.idle(&dir, 1);
         let mut whole = checkpoint::Change::default();

@@ -11,14 +11,13 @@
 //! Nodes with the files of neighbouring rows accept each other, so the files may reach them at different times. A step that was interrupted
 //! can be taken again.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use thalweg_text::pem;
 use thalweg_tls::{Authority, Node, NodeFiles, Role, labelled_root, roles_in};
 
 use super::arguments::RootsStep;
-use super::files::{self, NewFile, at};
+use super::files::{self, NewFile};
 use super::{incomplete, root};
 use crate::client::Failure;
 

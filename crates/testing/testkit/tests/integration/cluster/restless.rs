@@ -1,7 +1,6 @@
 //! Commands on a restless cluster: a copy that has not caught up is no replica, and nothing waits for it.
 
 use serde_json::Value;
-use thalweg_testkit::network::Party;
 use thalweg_testkit::{Cluster, Operator as _, Shape, finish, wait_until};
 
 #[test]

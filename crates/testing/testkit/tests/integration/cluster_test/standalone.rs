@@ -1,13 +1,12 @@
 //! What one server can show: killed runs, vanished records, permissions, features that are off, and wrong input.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-use thalweg_testkit::documents::{Shell, repository, script};
-use thalweg_testkit::{Operator, Server, finish, reserve_port, skip};
+use thalweg_testkit::documents::{Shell, script};
+use thalweg_testkit::{Operator, Server, reserve_port};
 
-use super::{FURTHER, IMPATIENT, SMALL, Started, listed, remains, run};
+use super::{IMPATIENT, SMALL, Started, remains, run};
 
 const TEST: &str = "cluster test";
 

@@ -15,7 +15,7 @@ use thalweg_types::Outcome::{NotApplied, Unknown};
 use thalweg_types::{CompressionType, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 use super::{in_transaction, init, rig};
-use crate::edge::rig::{Rig, assert_refused, batch, batch_to};
+use crate::edge::rig::{assert_refused, batch, batch_to};
 
 const OK: ErrorCode = ErrorCode::None;
 
