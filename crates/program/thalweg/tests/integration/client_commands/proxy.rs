@@ -21,6 +21,7 @@ use thalweg_proto::producer::v1::produce_stream_response::Result as Answer;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
 use thalweg_proto::producer::v1::producer_server::ProducerServer;
 use thalweg_proto::producer::v1::{ProduceRequest, ProduceStreamResponse};
+use thalweg_proto::security::v1::security_server::SecurityServer;
 use thalweg_rpc::{Error, MESSAGE_BYTES_MAX, Routes, Server, ServerHandle, ServerOptions, channel};
 use thalweg_types::ErrorCode;
 use tonic::body::Body;
@@ -64,6 +65,7 @@ impl Proxy {
         let routes = Routes::new()
             .with(Named::<AdminServer<()>>(Arc::clone(&proxy), PhantomData))
             .with(Named::<ProducerServer<()>>(Arc::clone(&proxy), PhantomData))
+            .with(Named::<SecurityServer<()>>(Arc::clone(&proxy), PhantomData))
             .with(Named::<ConsumerServer<()>>(Arc::clone(&proxy), PhantomData));
         let handle =
             Server::new(ServerOptions::default()).serve(([127, 0, 0, 1], 0).into(), routes);

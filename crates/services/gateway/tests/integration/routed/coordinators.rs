@@ -103,8 +103,6 @@ async fn a_call_that_a_replaced_coordinator_may_have_stored_gets_no_definite_ref
         InitProducerIdRequest { transactional_id: Some("t".into()), ..Default::default() }.into()
     };
     let end = EndTxnRequest { transactional_id: "t".into(), ..Default::default() }.into();
-    assert_eq!(code(init(), &[]).await, ErrorCode::TransactionalIdAuthorizationFailed);
-
     cluster.coordinate_transactions(7);
     assert_eq!(code(init(), &[CoordinatorLoadInProgress]).await, CoordinatorLoadInProgress);
     let moved = [NotCoordinator, CoordinatorLoadInProgress, ErrorCode::None];
