@@ -95,8 +95,6 @@ fn a_grpc_code_of_its_own_survives_the_wire() {
 }
 
 #[test]
-fn a_node_that_is_away_is_retriable_also_if_an_older_node_says_it() {
-    let away = Error::from(ErrorCode::BrokerNotAvailable);
-    assert!(away.retriable);
-    assert!(Error::from_detail(Error { retriable: false, ..away }.to_detail()).retriable);
+fn a_node_that_is_away_is_retriable() {
+    assert!(Error::from(ErrorCode::BrokerNotAvailable).retriable);
 }

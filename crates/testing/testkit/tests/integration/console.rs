@@ -64,7 +64,8 @@ fn gallery_of_a_shop_with_a_dead_broker() {
 fn the_first_line_tells_of_a_new_broker_and_of_a_dead_one() {
     let test = "console::scaling";
     let Some(script) = browser("scaling.py", test) else { return };
-    let shape = three_brokers().returning_leaders();
+    // The audit log appears after a minute, and the two remaining brokers must be enough for it too.
+    let shape = three_brokers().returning_leaders().with("broker.default_replication_factor", "2");
     let Some(mut cluster) = Cluster::prepare(test, &shape) else { return };
     let (old, new) = (Party::Broker(1), Party::Broker(3));
     let first: Vec<_> = cluster.parties().into_iter().filter(|it| *it != new).collect();

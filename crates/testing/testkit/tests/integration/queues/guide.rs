@@ -6,7 +6,7 @@ use std::fs;
 use thalweg_testkit::documents::{Shell, repository, script};
 use thalweg_testkit::{
     Client, Cluster, KafkaTools, Library, Operator as _, Running, Shape, finish, sample_program,
-    wait_until,
+    wait_repeatable, wait_until,
 };
 
 use super::{TAKES_LETTERS, configure, lag, produce};
@@ -53,6 +53,9 @@ fn the_workers_of_the_guide_share_their_topics() {
     produce(&cluster, "jobs", (0..60).map(|number| format!("{number}:{number}")));
     cluster.ok("produce jobs --record-key empty --tombstone");
     for (group, _running, printed) in workers {
+        wait_repeatable(&format!("{group} has started"), || {
+            printed.path().metadata().is_ok_and(|it| it.len() > 0)
+        });
         wait_until(&format!("{group} has finished"), || {
             fs::read_to_string(printed.path())
                 .is_ok_and(|lines| lines.lines().collect::<BTreeSet<_>>().len() == 60)
@@ -74,7 +77,7 @@ fn the_workers_of_the_guide_share_their_topics() {
 }
 
 #[test]
-#[ignore = "needs scripts/install-kafka; part of make soak"]
+#[ignore = "needs scripts/dev/install-kafka; part of make soak"]
 fn the_tools_of_apache_kafka_work_at_brokers_and_through_a_gateway() {
     let test = "queues::tools";
     let (Some(tools), Some(cluster)) = (KafkaTools::find(test), start(test)) else { return };

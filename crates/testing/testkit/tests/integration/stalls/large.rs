@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use thalweg_testkit::network::Party;
 use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, SecureServer, basic};
-use thalweg_testkit::{Operator as _, finish, wait_until};
+use thalweg_testkit::{Operator as _, finish, wait_repeatable, wait_until};
 use thalweg_tls::Application;
 
 use super::backlog::Backlog;
@@ -92,7 +92,9 @@ fn crowd_out(gateway: &Gateway, way: Way, backlog: Backlog, budget: usize, reade
             gateway.figures().waiting_calls > reader_count / 2
         });
     }
-    wait_until(&format!("{name}: a stalled reader is ended"), || gateway.figures().ended_calls > 0);
+    wait_repeatable(&format!("{name}: a stalled reader is ended"), || {
+        gateway.figures().ended_calls > 0
+    });
     gateway.figures().assert_within(budget, 2 * MIB);
 
     let began = Instant::now();
