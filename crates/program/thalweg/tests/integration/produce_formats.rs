@@ -140,6 +140,8 @@ fn a_file_with_a_mistake_writes_nothing_and_names_the_line() {
         let said = produce(&shell, &format!("t --input {format}"), content).expect_failure();
         assert_says(&said, cause);
     }
+    let said = produce(&shell, "t --input rpk", b"{\"key\":\"zo\xeb\",\"timestamp\":1}");
+    assert_says(&said.expect_failure(), "line 1: not UTF-8");
     assert_eq!(shell.ok("consume t"), "");
     let said = produce(&shell, "new --create-topic --input csv", b"a\nZ\xfcrich").expect_failure();
     assert_says(&said, "line 2: not UTF-8");

@@ -80,6 +80,10 @@ pub(super) fn rpk(document: &Document<'_>, warnings: &mut Warnings) -> Result<Du
     let Rpk { key, value, value_size, headers, timestamp, partition, .. } =
         serde_json::from_slice(document.bytes)
             .map_err(|error| document.invalid("not a record of `rpk topic consume`", &error))?;
+    if str::from_utf8(document.bytes).is_err() {
+        let reason = "not UTF-8, as rpk prints it: save the file in that encoding";
+        return Err(Stopped::BadLine(reason.to_owned()));
+    }
     if value_size.is_some() {
         return Err(Stopped::BadLine("a dump made with --meta-only has no values".to_owned()));
     }
