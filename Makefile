@@ -8,7 +8,7 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 # Hands a variable of make's command line to a script. The environment does not count, because many CI systems set names such as IMAGE.
 given = $(if $(filter command line,$(origin $(1))),$(2)='$(subst ','\'',$(or $($(1)),$(error $(1) is empty)))' )
 ready = $(call given,IMAGE,THALWEG_READY_IMAGE)$(call given,ARCHIVE,THALWEG_ARCHIVE)
-# With the wrapper of scripts/test, so that both run the same build of it.
+# With the wrapper of scripts/dev/test, so that both run the same build of it.
 xtask = . scripts/lib/shared-build.sh && cargo xtask
 
 help: ## Show this list.
@@ -22,25 +22,25 @@ build: ## Build the optimised binary, target/release/thalweg.
 	cargo build --release --locked -p thalweg
 
 dist: ## Pack the optimised binary as a .tar.gz in target/dist.
-	scripts/dist
+	scripts/dev/dist
 
 release: ## Make every file of a release in target/release-files. ARCHITECTURES=x86_64 makes only that one.
-	$(call given,ARCHITECTURES,THALWEG_ARCHITECTURES)scripts/release
+	$(call given,ARCHITECTURES,THALWEG_ARCHITECTURES)scripts/dev/release
 
 test: ## Run all tests, including those with real Kafka clients.
-	scripts/test
+	scripts/dev/test
 
 check: ## Check formatting, layers, lints and docs.
 	cargo fmt --all -- --check
 	$(xtask) layers
 	$(xtask) tidy
-	scripts/build-all --deny-warnings
+	scripts/dev/build-all --deny-warnings
 
 lint: ## Check what is not Rust: protobuf files, scripts, samples.
-	scripts/lint
+	scripts/dev/lint
 
 audit: ## Check third-party crates for vulnerabilities and licences.
-	scripts/audit
+	scripts/dev/audit
 
 format: ## Format the code.
 	cargo fmt --all
@@ -50,16 +50,16 @@ fix: ## Also apply clippy's suggestions, which takes a build of its own.
 	cargo fmt --all
 
 fuzz: ## Fuzz TARGET=name (or all) for SECONDS=60.
-	scripts/fuzz $(or $(TARGET),list) $(SECONDS)
+	scripts/dev/fuzz $(or $(TARGET),list) $(SECONDS)
 
 bench: ## Measure throughput, latency and CPU beside Apache Kafka.
-	scripts/bench
+	scripts/dev/bench
 
 doc: ## Build the API documentation, and check its links.
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
 
 soak: ## Run the slow tests, and the simulators for SECONDS=600. PARTS=name runs only some.
-	scripts/soak $(or $(SECONDS),600) $(PARTS)
+	scripts/dev/soak $(or $(SECONDS),600) $(PARTS)
 
 image: ## Build the container image thalweg:latest. IMAGE=name or ARCHIVE=file takes a ready one.
 	$(ready)scripts/cluster image
@@ -74,7 +74,7 @@ test-cluster: ## Run the cross-service test on that cluster. FOR=5m keeps a chec
 	scripts/compose run --rm test$(if $(FOR), --for '$(FOR)')
 
 test-containers: ## Break, scale and restart a container cluster under load.
-	scripts/test-containers
+	scripts/dev/test-containers
 
 test-release: ## Make a release, and try its files as their users would. It takes ARCHITECTURES too.
-	$(call given,ARCHITECTURES,THALWEG_ARCHITECTURES)scripts/test-release
+	$(call given,ARCHITECTURES,THALWEG_ARCHITECTURES)scripts/dev/test-release

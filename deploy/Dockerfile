@@ -2,7 +2,7 @@
 #
 #   docker build -f deploy/Dockerfile -t thalweg .
 #
-# The build keeps its work in BuildKit's cache, so an edit compiles only the crates that depend on it. scripts/test-dockerfile checks that
+# The build keeps its work in BuildKit's cache, so an edit compiles only the crates that depend on it. scripts/dev/test-dockerfile checks that
 # without the compiler. What runs the binary is a stage of its own, and the first one: scripts/lib/image puts a finished binary on it, by
 # cutting out the stage that compiles.
 

@@ -34,17 +34,17 @@ jobs:
         uses: actions/cache/restore@v6
         with:
           path: ~/thalweg-cache/releases
-          key: old-releases-${{ hashFiles('scripts/build-old-releases', '.github/gate.Dockerfile') }}
+          key: old-releases-${{ hashFiles('scripts/dev/build-old-releases', '.github/gate.Dockerfile') }}
       # The whole checkout is kept, because cargo goes by its files' times.
       - uses: actions/cache@v6
         with:
           path: |
             ~/thalweg-cache/registry
             ~/thalweg-cache/thalweg-ci
-          key: gate-${{ hashFiles('.github/gate.Dockerfile') }}-${{ hashFiles('Cargo.*', 'scripts/install-test-clients', 'scripts/lib/rustc-with-lints') }}
+          key: gate-${{ hashFiles('.github/gate.Dockerfile') }}-${{ hashFiles('Cargo.*', 'scripts/dev/install-test-clients', 'scripts/lib/rustc-with-lints') }}
           restore-keys: gate-${{ hashFiles('.github/gate.Dockerfile') }}-
       - name: Build the last release, for the tests of upgrades
-        run: scripts/lib/in-debian scripts/build-old-releases last
+        run: scripts/lib/in-debian scripts/dev/build-old-releases last
       # It is saved now, so that a gate that fails does not lose it.
       - if: steps.old-releases.outputs.cache-hit != 'true'
         uses: actions/cache/save@v6
@@ -96,7 +96,7 @@ jobs:
       - uses: actions/cache@v6
         with:
           path: target/tools
-          key: audit-${{ hashFiles('scripts/audit', '.github/gate.Dockerfile') }}
+          key: audit-${{ hashFiles('scripts/dev/audit', '.github/gate.Dockerfile') }}
       - run: scripts/lib/in-debian make audit
 
   # The build runs third-party code, so it gets no token that can write. It takes no cache, so no other run can change its files.
@@ -149,4 +149,4 @@ jobs:
           REGISTRY_AUTH_FILE: ${{ runner.temp }}/registry-auth.json
         run: |
           skopeo login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$GH_TOKEN"
-          scripts/upload-release --image "ghcr.io/$GITHUB_REPOSITORY" --github "$GITHUB_REPOSITORY"
+          scripts/dev/upload-release --image "ghcr.io/$GITHUB_REPOSITORY" --github "$GITHUB_REPOSITORY"

@@ -1,5 +1,5 @@
 # Gives a test a Docker daemon that can run containers. Sourced, at the root of the repository, by a script that then calls `require_docker`.
-# That script defines `say`, and `clean_up`, which runs at its exit. The head of scripts/test-containers says what is installed, started or skipped.
+# That script defines `say`, and `clean_up`, which runs at its exit. The head of scripts/dev/test-containers says what is installed, started or skipped.
 # shellcheck shell=bash
 . scripts/lib/skip.sh
 

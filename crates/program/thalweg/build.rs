@@ -11,7 +11,7 @@ const FOLD_FUNCTIONS: &str = "-Wl,--icf=all";
 /// Stores relocations in a fiftieth of the space. It needs glibc 2.36.
 const PACK_RELOCATIONS: &str = "-Wl,-z,pack-relative-relocs";
 
-/// Set by scripts/build-portable, whose program must run on an older glibc than this machine's.
+/// Set by scripts/dev/build-portable, whose program must run on an older glibc than this machine's.
 const PORTABLE: &str = "THALWEG_PORTABLE_BUILD";
 
 fn main() -> Result<(), Box<dyn Error>> {

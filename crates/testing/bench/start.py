@@ -1,6 +1,6 @@
 """Measures the time from the start of a server to a consumer group's first record, for `thalweg dev` and Apache Kafka by turns.
 
-`scripts/bench start` runs it. The client is librdkafka, which is loaded before the clock starts. As soon as the server says that it is
+`scripts/dev/bench start` runs it. The client is librdkafka, which is loaded before the clock starts. As soon as the server says that it is
 ready, the client creates a topic, produces one record, and reads it as the first member of a group.
 """
 
@@ -119,7 +119,7 @@ def measure(server: Callable[[Path], AbstractContextManager[str]]) -> Times:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="scripts/bench start", usage="%(prog)s [--rounds N]", description=__doc__)
+    parser = argparse.ArgumentParser(prog="scripts/dev/bench start", usage="%(prog)s [--rounds N]", description=__doc__)
     parser.add_argument("program", type=Path, help=argparse.SUPPRESS)
     parser.add_argument("jars", type=Path, help=argparse.SUPPRESS)
     parser.add_argument("--rounds", type=int, default=5, metavar="N", help="default: 5")

@@ -20,7 +20,6 @@ mod topics;
 mod transactions;
 mod users;
 
-use std::fmt;
 use std::time::Duration;
 
 pub use acls::{Acl, AclFilter, PatternType, Permission};
@@ -58,7 +57,8 @@ use crate::cluster::{Cluster, wire_millis};
 /// - topics by id, authorized operations, config synonyms, and listing config resources;
 /// - server-side filters for lists of groups, transactions, users and quotas, and the ACL pattern type `MATCH`;
 /// - dry runs, except for creating topics.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Admin {{ timeout: {timeout:?}, .. }}")]
 pub struct Admin {
     cluster: Cluster,
     timeout: Duration,
@@ -81,11 +81,5 @@ impl Admin {
     /// How long a server may work on a request. It should answer before the client gives up on the connection.
     fn server_timeout_ms(&self) -> i32 {
         wire_millis(self.timeout.min(self.cluster.settings().request_timeout).mul_f32(0.9))
-    }
-}
-
-impl fmt::Debug for Admin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Admin").field("timeout", &self.timeout).finish_non_exhaustive()
     }
 }

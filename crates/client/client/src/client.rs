@@ -30,8 +30,9 @@ pub struct Client {
 ///
 /// With SCRAM, the client verifies the server's signature and accepts 4,096 to 16,384 iterations. If the server limits the length of a
 /// session, the client authenticates again on the same connection before the session ends.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 #[must_use]
+#[debug("ClientBuilder {{ bootstrap: {bootstrap:?}, settings: {settings:?}, .. }}")]
 pub struct ClientBuilder {
     bootstrap: String,
     settings: ClientSettings,
@@ -115,14 +116,5 @@ impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let cluster_id = &self.cluster.metadata().cluster_id;
         f.debug_struct("Client").field("cluster_id", cluster_id).finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for ClientBuilder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ClientBuilder")
-            .field("bootstrap", &self.bootstrap)
-            .field("settings", &self.settings)
-            .finish_non_exhaustive()
     }
 }

@@ -7,7 +7,6 @@ mod json;
 #[cfg(feature = "protobuf")]
 mod protobuf;
 
-use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -54,7 +53,7 @@ pub struct Raw;
 pub struct Utf8;
 
 /// Why a codec could not write or read a key or value.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, derive_more::Display)]
 pub struct CodecError(Arc<dyn std::error::Error + Send + Sync>);
 
 impl CodecError {
@@ -66,12 +65,6 @@ impl CodecError {
     /// The wrapped error, for `downcast_ref`.
     pub fn inner(&self) -> &(dyn std::error::Error + Send + Sync + 'static) {
         &*self.0
-    }
-}
-
-impl fmt::Display for CodecError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }
 

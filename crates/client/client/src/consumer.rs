@@ -19,7 +19,7 @@ pub(crate) mod shared;
 
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, ops, slice, vec};
+use std::{slice, vec};
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream};
@@ -52,6 +52,8 @@ use shared::{Event, RunningConsumer};
 /// `fetch.memory.bytes` covers the fetches in flight and the batches that wait, with an equal share for each partition. A batch stays
 /// compressed until its turn, and then counts at its full size. A batch that is larger than the budget is still read. Records that a
 /// poll has returned do not count.
+#[derive(derive_more::Debug)]
+#[debug("Consumer {{ group: {:?}, .. }}", self.session.group)]
 pub struct Consumer {
     session: RunningConsumer,
     control: Control,
@@ -67,7 +69,8 @@ type RebalanceListener = Arc<dyn Fn(Rebalance, Control) -> BoxFuture<'static, ()
 type GapListener = Arc<dyn Fn(&TopicPartition, Gap) + Send + Sync>;
 
 /// The records of one poll, each partition's in order. Never empty.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, derive_more::Deref)]
+#[deref(forward)]
 pub struct Records(Vec<Record>);
 
 /// A change of a group member's partitions.
@@ -259,20 +262,6 @@ impl From<Event> for Rebalance {
             Event::Revoke(_, partitions) => Self::Revoked(partitions),
             Event::Lost(partitions) => Self::Lost(partitions),
         }
-    }
-}
-
-impl fmt::Debug for Consumer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Consumer").field("group", &self.session.group).finish_non_exhaustive()
-    }
-}
-
-impl ops::Deref for Records {
-    type Target = [Record];
-
-    fn deref(&self) -> &[Record] {
-        &self.0
     }
 }
 

@@ -25,14 +25,18 @@ pub struct Error {
 }
 
 /// What the client was doing when it failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Operation {
     /// Reading settings or arguments.
+    #[display("configuration")]
     Configure,
     /// Opening a connection, which includes TLS and authentication.
+    #[display("connection")]
     Connect,
     /// Looking up nodes, topics or coordinators.
+    #[display("metadata lookup")]
     Metadata,
     /// Sending records.
     Produce,
@@ -41,14 +45,18 @@ pub enum Operation {
     /// Reading records.
     Fetch,
     /// Looking up offsets.
+    #[display("offset lookup")]
     Offsets,
     /// Committing offsets.
+    #[display("offset commit")]
     Commit,
     /// Taking part in a group.
+    #[display("group membership")]
     Group,
     /// Working on a record in a listener.
     Work,
     /// An administrative call.
+    #[display("admin call")]
     Admin,
 }
 
@@ -215,24 +223,6 @@ impl ErrorKind {
 impl From<InvalidTopicName> for Error {
     fn from(error: InvalidTopicName) -> Self {
         Self::new(Operation::Configure, ErrorKind::InvalidArgument, error.to_string())
-    }
-}
-
-impl fmt::Display for Operation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Configure => "configuration",
-            Self::Connect => "connection",
-            Self::Metadata => "metadata lookup",
-            Self::Produce => "produce",
-            Self::Transaction => "transaction",
-            Self::Fetch => "fetch",
-            Self::Offsets => "offset lookup",
-            Self::Commit => "offset commit",
-            Self::Group => "group membership",
-            Self::Work => "work",
-            Self::Admin => "admin call",
-        })
     }
 }
 

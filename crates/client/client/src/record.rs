@@ -50,7 +50,8 @@ pub struct Header<'a> {
 }
 
 /// The part of a record that a codec rejected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 pub enum Part {
     /// The key.
     Key,
@@ -174,14 +175,5 @@ impl fmt::Debug for Headers {
 impl Undecodable {
     pub(crate) fn new(record: Record, part: Part, cause: CodecError) -> Self {
         Self { record: Box::new(record), part, cause }
-    }
-}
-
-impl fmt::Display for Part {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Key => "key",
-            Self::Value => "value",
-        })
     }
 }

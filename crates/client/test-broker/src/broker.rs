@@ -1,7 +1,7 @@
 //! The test's handle on the cluster. It creates clients, injects faults and inspects the contents.
 
+use std::io;
 use std::sync::Arc;
-use std::{fmt, io};
 
 use thalweg_client::{Client, ClientBuilder};
 use thalweg_group_core::request::{FetchOffsets, TopicPartitions, TopicRef};
@@ -21,6 +21,8 @@ use crate::state::{Log, State, StoredRecord, TopicKey};
 /// A cluster inside the test process. Dropping it stops the cluster.
 ///
 /// Its methods panic on a mistake of the test, such as a topic or node that does not exist.
+#[derive(derive_more::Debug)]
+#[debug("TestBroker {{ options: {:?}, .. }}", self.shared.options)]
 pub struct TestBroker {
     shared: Arc<Shared>,
     network: Arc<Network>,
@@ -239,11 +241,5 @@ impl Drop for TestBroker {
         // The tasks of share groups end when their node leads nothing.
         self.shared
             .change(|state| state.nodes.values_mut().for_each(|node| node.is_stopped = true));
-    }
-}
-
-impl fmt::Debug for TestBroker {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TestBroker").field("options", &self.shared.options).finish_non_exhaustive()
     }
 }

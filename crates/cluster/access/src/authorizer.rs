@@ -11,7 +11,6 @@ mod report;
 #[cfg(test)]
 mod tests;
 
-use std::fmt;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
@@ -33,7 +32,8 @@ pub use report::{Decision, Observer, Outcome};
 const OWN_PRINCIPAL: &str = "Node:self";
 
 /// One for each node. Cheap to clone.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Authorizer")]
 pub struct Authorizer(Arc<Shared>);
 
 struct Shared {
@@ -45,7 +45,8 @@ struct Shared {
 }
 
 /// What an admitted client may do.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, derive_more::Debug)]
+#[debug("Rights({:?})", self.caller.identity.principal)]
 pub struct Rights<'a> {
     shared: &'a Shared,
     caller: &'a Caller,
@@ -283,16 +284,4 @@ fn is_password_gone(image: &Image, identity: &Identity) -> bool {
     let Proof::Password { mechanism, credential } = &identity.proof else { return false };
     let user = identity.principal.strip_prefix("User:");
     user.and_then(|user| image.credential(user, *mechanism)) != Some(credential)
-}
-
-impl fmt::Debug for Authorizer {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Authorizer").finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for Rights<'_> {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_tuple("Rights").field(&self.caller.identity.principal).finish()
-    }
 }

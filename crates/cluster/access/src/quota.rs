@@ -9,7 +9,6 @@ mod bucket;
 mod tests;
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -34,7 +33,8 @@ pub const PAUSE_MAX: Duration = Duration::from_secs(5);
 const CONNECTION_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The meters of one node. Cheap to clone.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Meters")]
 pub struct Meters(Arc<Shared>);
 
 struct Shared {
@@ -48,6 +48,8 @@ struct Shared {
 type Labels = [(&'static str, &'static str); 1];
 
 /// One client's handle on its quotas. It follows quota changes, so a connection or stream may keep it.
+#[derive(derive_more::Debug)]
+#[debug("Account({principal:?}, {client_id:?})")]
 pub struct Account {
     meters: Meters,
     principal: Arc<str>,
@@ -247,16 +249,4 @@ impl Account {
 
 fn partition_count(image: &Image, topic: &str) -> usize {
     image.topic(topic).map_or(0, |topic| topic.partitions.len())
-}
-
-impl fmt::Debug for Meters {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Meters").finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for Account {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_tuple("Account").field(&self.principal).field(&self.client_id).finish()
-    }
 }

@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
-use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::encoding::DescriptorEncoder;
 use thalweg_access::{Decision, Outcome};
 use thalweg_env::Clock;
 use thalweg_login::Attempt;
 use thalweg_metadata_core::access::{ADMIN_ROLE, Verdict};
-use thalweg_telemetry::Registry;
+use thalweg_telemetry::{Registry, Scrape as _};
 use thalweg_types::{Caller, Identity, Timestamp};
 use tokio::sync::Notify;
 
@@ -154,13 +153,7 @@ impl thalweg_login::Observer for Recorder {
 
 impl Collector for Recorder {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let lost = ConstCounter::new(self.0.backlog.lock().lost_count());
         let help = "Audit events that were dropped, because too many arrived or were waiting";
-        lost.encode(encoder.encode_descriptor(
-            "audit_events_lost",
-            help,
-            None,
-            lost.metric_type(),
-        )?)
+        encoder.counter("audit_events_lost", help, self.0.backlog.lock().lost_count())
     }
 }

@@ -28,7 +28,7 @@ use thalweg_login::Roster;
 use thalweg_metadata_core::{
     ConfigTarget, DiskPast, Endpoint, Flush, HAS_BUCKET, HealthReport, NodeRole, Seen,
 };
-use thalweg_metadata_feed::codec;
+use thalweg_metadata_feed::{Feed, codec};
 use thalweg_proto::common::v1::ErrorDetail;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_proto::internal::controller::v1::controller_client;
@@ -119,6 +119,18 @@ pub struct Registered {
     pub broker_epoch: BrokerEpoch,
     /// Its disk is from before its last session (R20).
     pub has_gone_back: bool,
+}
+
+impl Registered {
+    /// Fails if the cluster is below this build's floor (ADR 77). Only a controller of release 0.1.0 registers a node there.
+    pub async fn check_floor(self, feed: &Feed) -> Result<(), Error> {
+        let image = feed.wait_for(LogIndex(self.broker_epoch.0.unsigned_abs())).await;
+        if image.is_ok_and(|image| image.is_below_floor()) {
+            let why = "the controllers run a release that is too old for this node; stop all nodes, copy their disks, and start them all with this release";
+            return Err(Error::new(ErrorCode::UnsupportedVersion, why));
+        }
+        Ok(())
+    }
 }
 
 /// The answer to a call about several items: one result each, in the order asked.

@@ -135,8 +135,8 @@ struct Keeper<C> {
 enum End {
     Forgotten,
     Replaced,
-    /// It has seen metadata that the controllers lack (C6).
-    Outlived(Error),
+    /// It has seen metadata that the controllers lack (C6), or they are too old for it.
+    Refused(Error),
     Left,
 }
 
@@ -336,7 +336,7 @@ impl<C: Calls> Keeper<C> {
                     self.standing.send_replace(Standing::Replaced);
                     return;
                 }
-                End::Outlived(error) => {
+                End::Refused(error) => {
                     self.standing.send_replace(Standing::Refused(error));
                     return;
                 }
@@ -394,6 +394,7 @@ impl<C: Calls> Keeper<C> {
         tokio::select! {
             end = self.beat_until_over(registered, told) => end,
             never = self.calls.hold(self.options.role, registered, held) => never,
+            Err(error) = registered.check_floor(&self.feed) => End::Refused(error),
         }
     }
 
@@ -428,7 +429,7 @@ impl<C: Calls> Keeper<C> {
                     ErrorCode::BrokerIdNotRegistered if is_leaving => return End::Left,
                     ErrorCode::BrokerIdNotRegistered => return End::Forgotten,
                     ErrorCode::StaleBrokerEpoch => return End::Replaced,
-                    ErrorCode::StaleControllerEpoch => return End::Outlived(error),
+                    ErrorCode::StaleControllerEpoch => return End::Refused(error),
                     _ => {
                         log.failed(&error);
                         RETRY_WAIT.min(self.options.heartbeat_interval)

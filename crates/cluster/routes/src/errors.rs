@@ -1,62 +1,30 @@
 //! Errors of routing, and which errors are worth a retry.
 
+use thalweg_rpc::Setback::{
+    Away, Busy, CallerBehind, Leaderless, NodeBehind, Silent, UnknownPartition,
+};
 use thalweg_rpc::{Error, LeaderHint};
 use thalweg_types::{ErrorCode, Outcome, TopicId, TopicPartition};
 
 /// Whether a call was refused because of where it went: it may succeed elsewhere, or here a little later.
 pub(crate) fn is_misrouted(error: &Error) -> bool {
     error.outcome == Outcome::NotApplied
-        && matches!(
-            error.code,
-            ErrorCode::NotLeaderOrFollower
-                | ErrorCode::LeaderNotAvailable
-                | ErrorCode::BrokerNotAvailable
-                | ErrorCode::NetworkException
-                | ErrorCode::FencedLeaderEpoch
-                | ErrorCode::UnknownTopicOrPartition
-                | ErrorCode::UnknownTopicId
-        )
+        && error.is_setback(&[Away, Leaderless, CallerBehind, UnknownPartition])
 }
 
 /// Whether a read may succeed at another broker, or at this one later. A leader epoch mismatch is returned to the reader instead.
 pub(crate) fn is_read_elsewhere(error: &Error) -> bool {
-    matches!(
-        error.code,
-        ErrorCode::NotLeaderOrFollower
-            | ErrorCode::LeaderNotAvailable
-            | ErrorCode::BrokerNotAvailable
-            | ErrorCode::NetworkException
-            | ErrorCode::RequestTimedOut
-            | ErrorCode::UnknownTopicOrPartition
-            | ErrorCode::UnknownTopicId
-    )
+    error.is_setback(&[Away, Leaderless, Silent, UnknownPartition])
 }
 
 /// Whether a read has failed only because the leader is missing, busy or changing.
 pub fn is_about_leader(error: &Error) -> bool {
-    matches!(
-        error.code,
-        ErrorCode::NotLeaderOrFollower
-            | ErrorCode::LeaderNotAvailable
-            | ErrorCode::BrokerNotAvailable
-            | ErrorCode::NetworkException
-            | ErrorCode::RequestTimedOut
-            | ErrorCode::OffsetNotAvailable
-            | ErrorCode::ReplicaNotAvailable
-            | ErrorCode::ThrottlingQuotaExceeded
-    )
+    error.is_setback(&[Away, Leaderless, Silent, Busy])
 }
 
 /// Whether the error ends once the partition has a leader that knows of it.
 pub fn awaits_leader(error: &Error) -> bool {
-    is_about_leader(error)
-        || matches!(
-            error.code,
-            ErrorCode::UnknownTopicOrPartition
-                | ErrorCode::UnknownTopicId
-                | ErrorCode::FencedLeaderEpoch
-                | ErrorCode::UnknownLeaderEpoch
-        )
+    is_about_leader(error) || error.is_setback(&[UnknownPartition, CallerBehind, NodeBehind])
 }
 
 /// Removes the leader's internal address, which clients must not see.

@@ -8,7 +8,6 @@ mod groups;
 mod transactions;
 mod turns;
 
-use std::fmt;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -20,6 +19,8 @@ use self::turns::Turns;
 use crate::port::CoordinatorPort;
 
 /// The relay of one node's Kafka listeners.
+#[derive(derive_more::Debug)]
+#[debug("Relay")]
 pub struct Relay {
     coordinators: Arc<dyn CoordinatorPort>,
     commits: Turns,
@@ -60,11 +61,5 @@ impl Relay {
             served_by!(TransactionCoordinator) => transactions::answer(&forwarder, request).await,
             _ => groups::answer(&forwarder, context.connection, request).await,
         }
-    }
-}
-
-impl fmt::Debug for Relay {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Relay").finish_non_exhaustive()
     }
 }

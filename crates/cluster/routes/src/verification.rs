@@ -56,6 +56,8 @@ pub trait Verifier: fmt::Debug + Send + Sync + 'static {
 }
 
 /// A [`Verifier`] that asks through a [`CoordinatorPort`].
+#[derive(derive_more::Debug)]
+#[debug("RoutedVerifier")]
 pub struct RoutedVerifier(Arc<Shared>);
 
 struct Shared {
@@ -109,12 +111,6 @@ impl Verifier for RoutedVerifier {
         }
         let stopped = || unanswered("the node is shutting down");
         answered.map(move |answer| answer.unwrap_or_else(|_| Err(stopped()))).boxed()
-    }
-}
-
-impl fmt::Debug for RoutedVerifier {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RoutedVerifier").finish_non_exhaustive()
     }
 }
 

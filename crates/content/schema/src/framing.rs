@@ -17,7 +17,7 @@ pub enum Part {
     Value,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, derive_more::Display)]
 pub enum SchemaId {
     Number(i32),
     Guid(Guid),
@@ -131,14 +131,5 @@ impl fmt::Display for Guid {
             &hex[16..20],
             &hex[20..]
         )
-    }
-}
-
-impl fmt::Display for SchemaId {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Number(id) => id.fmt(out),
-            Self::Guid(guid) => guid.fmt(out),
-        }
     }
 }

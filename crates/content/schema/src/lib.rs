@@ -26,7 +26,8 @@ use std::fmt;
 pub use likeness::{Likeness, Search};
 use limits::{Budget, Exhausted};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{}", self.name())]
 pub enum Format {
     Avro,
     Protobuf,
@@ -226,12 +227,6 @@ fn with_line_feeds(text: &str) -> Cow<'_, str> {
         text.replace("\r\n", "\n").replace('\r', "\n").into()
     } else {
         text.into()
-    }
-}
-
-impl fmt::Display for Format {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(self.name())
     }
 }
 

@@ -1,7 +1,6 @@
 //! How Thalweg's own nodes learn from OffsetFetch which partitions were added after a group first used their topic.
 //!
-//! The question and the answer are values that mean nothing in Kafka's protocol, so the messages stay Kafka's. A coordinator of release
-//! 0.5.0 or earlier ignores the question, and marks nothing.
+//! The question and the answer are values that mean nothing in Kafka's protocol, so the messages stay Kafka's.
 
 use thalweg_types::{LeaderEpoch, MemberEpoch};
 

@@ -22,7 +22,6 @@ mod rule;
 mod tests;
 mod verdict;
 
-use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -75,7 +74,8 @@ pub struct Access {
 type Rules = SharedMap<Arc<Rule>, ()>;
 
 /// Whether ACLs are enforced, in the whole cluster.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, derive_more::Display)]
+#[display("{}", self.name())]
 pub enum Mode {
     #[default]
     Off,
@@ -348,12 +348,6 @@ impl Mode {
             Self::Rehearse => "rehearse",
             Self::On => "on",
         }
-    }
-}
-
-impl fmt::Display for Mode {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.name())
     }
 }
 

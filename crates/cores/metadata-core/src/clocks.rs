@@ -27,8 +27,8 @@ pub enum ClockOwner {
 #[derive(Debug, Clone)]
 pub struct Clocks {
     own_id: u64,
-    /// What each clock showed, and when. A node of release 0.4.0 or earlier shows none.
-    readings: BTreeMap<ClockOwner, (Option<Timestamp>, Moment)>,
+    /// What each clock showed, and when.
+    readings: BTreeMap<ClockOwner, (Timestamp, Moment)>,
     time: Option<(ClusterTime, Moment)>,
     /// [`ClusterTime::steady`] before this controller's start.
     stored: Option<Timestamp>,
@@ -46,7 +46,7 @@ impl Clocks {
         Self { own_id, readings: BTreeMap::new(), time: None, stored }
     }
 
-    pub fn note(&mut self, owner: ClockOwner, shown: Option<Timestamp>, now: Moment) {
+    pub fn note(&mut self, owner: ClockOwner, shown: Timestamp, now: Moment) {
         self.readings.insert(owner, (shown, now));
     }
 
@@ -63,7 +63,7 @@ impl Clocks {
         grace: JumpGrace,
         now: Moment,
     ) -> Option<ClusterTime> {
-        self.note(ClockOwner::Controller(self.own_id), Some(own), now);
+        self.note(ClockOwner::Controller(self.own_id), own, now);
         self.readings.retain(|_, (_, at)| now.ms_since(*at) <= READING_MS_MAX);
         let before = self.time(now);
         let Some((reached, lowest, highest)) = self.bounds(voters, now) else { return before };
@@ -96,18 +96,16 @@ impl Clocks {
     pub fn shown(&self, now: Moment) -> impl Iterator<Item = (ClockOwner, Timestamp)> {
         self.readings.iter().filter_map(move |(owner, (shown, at))| {
             let age_ms = Some(now.ms_since(*at)).filter(|ms| *ms <= READING_MS_MAX)?;
-            Some((*owner, (*shown)?.saturating_add_ms(age_ms.cast_signed())))
+            Some((*owner, shown.saturating_add_ms(age_ms.cast_signed())))
         })
     }
 
     /// The time that counts for ages, and the bounds of the cluster's time.
     fn bounds(&self, voters: &[u64], now: Moment) -> Option<(Timestamp, Timestamp, Timestamp)> {
         let is_voter = |owner| matches!(owner, ClockOwner::Controller(id) if voters.contains(&id));
-        let old = self.readings.iter().filter(|(it, (shown, _))| is_voter(**it) && shown.is_none());
-        let voter_count = voters.len() - old.count();
         let of_voters = self.shown(now).filter(|(owner, _)| is_voter(*owner));
-        let (reached, highest) = majority_bounds(of_voters, voter_count)?;
-        if voter_count > 1 && !reached.is_far_from(highest) {
+        let (reached, highest) = majority_bounds(of_voters, voters.len())?;
+        if voters.len() > 1 && !reached.is_far_from(highest) {
             return Some((reached, reached, highest));
         }
         // One controller cannot check itself, and of two that disagree either may be right. So all nodes are asked.

@@ -11,7 +11,6 @@ mod leases;
 mod owners;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{Offset, PartitionIndex, Timestamp, TopicId};
@@ -53,7 +52,8 @@ pub struct MirrorSource {
     pub topic_id: TopicId,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 pub enum MirrorState {
     /// Only the copier appends.
     Mirroring,
@@ -66,7 +66,8 @@ pub enum MirrorState {
 }
 
 /// Why partitions are no longer copied (N4).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 pub enum HaltCause {
     /// The two logs contradict each other.
     Diverged,
@@ -102,26 +103,5 @@ impl MirrorState {
 
     pub fn admits_copier(self) -> bool {
         matches!(self, Self::Mirroring | Self::Draining)
-    }
-}
-
-impl fmt::Display for MirrorState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Mirroring => "mirroring",
-            Self::Draining => "draining",
-            Self::Promoted => "promoted",
-            Self::Demoted => "demoted",
-        })
-    }
-}
-
-impl fmt::Display for HaltCause {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Diverged => "diverged",
-            Self::Stale => "stale",
-            Self::Unreadable => "unreadable",
-        })
     }
 }

@@ -199,7 +199,8 @@ pub enum Degradation {
 }
 
 /// What a node does.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 pub enum NodeRole {
     /// Stores partition replicas.
     Broker,
@@ -336,16 +337,6 @@ impl Endpoint {
     pub fn address(&self) -> String {
         let Self { host, port, .. } = self;
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-    }
-}
-
-impl fmt::Display for NodeRole {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Broker => "broker",
-            Self::Coordinator => "coordinator",
-            Self::Gateway => "gateway",
-        })
     }
 }
 

@@ -3,7 +3,6 @@
 //! Each side compacts by itself, and the way back gives Kafka fillers for whatever no reader sees. Neither is a contradiction.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::ops::Range;
 
 use thalweg_log_core::unmarked;
@@ -26,7 +25,8 @@ pub struct Comparison {
     filled: BTreeMap<ProducerId, Offset>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display("at offset {offset}, {what}")]
 pub struct Difference {
     pub offset: Offset,
     pub what: &'static str,
@@ -112,12 +112,6 @@ fn are_equal(one: Kind, other: Kind) -> bool {
             Kind::Marker { producer: other, result: other_result, time: other_time },
         ) => (unmarked(producer), result, time) == (unmarked(other), other_result, other_time),
         _ => false,
-    }
-}
-
-impl fmt::Display for Difference {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "at offset {}, {}", self.offset, self.what)
     }
 }
 

@@ -33,8 +33,6 @@ pub mod survey;
 mod test_log;
 pub mod way_back;
 
-use std::fmt;
-
 use thalweg_metadata_core::HaltCause;
 use thalweg_record::BatchError;
 use thalweg_types::{Offset, TopicPartition};
@@ -72,16 +70,12 @@ pub struct Halt {
 }
 
 /// What a round or a command waits for.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub enum Obstacle {
-    OpenTransaction {
-        at: TopicPartition,
-        first: Offset,
-    },
-    Behind {
-        at: TopicPartition,
-        lag: i64,
-    },
+    #[display("{at} has a transaction open since offset {first}")]
+    OpenTransaction { at: TopicPartition, first: Offset },
+    #[display("{at} has a lag of {lag}")]
+    Behind { at: TopicPartition, lag: i64 },
     /// Anything else, in words.
     Other(String),
 }
@@ -118,17 +112,5 @@ impl From<BatchError> for Halt {
             error => error.to_string(),
         };
         Self { cause: HaltCause::Unreadable, reason }
-    }
-}
-
-impl fmt::Display for Obstacle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OpenTransaction { at, first } => {
-                write!(f, "{at} has a transaction open since offset {first}")
-            }
-            Self::Behind { at, lag } => write!(f, "{at} has a lag of {lag}"),
-            Self::Other(what) => f.write_str(what),
-        }
     }
 }

@@ -170,7 +170,7 @@ impl Follower {
             last_epoch: self.last_epoch,
             flushed_end: sent.flushed_end,
             fitness: sent.fitness,
-            marks: Some(self.marks),
+            marks: self.marks,
             attempt: self.attempts,
         };
         actions.push_back(Action::Handshake { leader: self.leader, handshake });

@@ -23,8 +23,7 @@ pub struct Handshake {
     pub last_epoch: LeaderEpoch,
     pub flushed_end: Offset,
     pub fitness: Fitness,
-    /// `None` from release 0.1.0, which cannot adopt marks. No tombstone is erased while such a broker can join the cluster.
-    pub marks: Option<Marks>,
+    pub marks: Marks,
     /// The follower's number for this handshake. The answer repeats it.
     pub attempt: u32,
 }

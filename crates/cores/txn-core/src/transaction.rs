@@ -1,7 +1,6 @@
 //! Everything that is stored about one transactional id.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use thalweg_types::{
     CoordinatorEpoch, Marker, ProducerEpoch, ProducerId, Timestamp, TopicPartition,
@@ -35,7 +34,8 @@ pub struct Transaction {
 }
 
 /// Where the last transaction stands.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{}", self.name())]
 pub enum State {
     /// The producer has not begun one.
     Empty,
@@ -54,10 +54,13 @@ pub struct Producer {
 }
 
 /// Why the coordinator aborted a transaction by itself.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub enum AbortCause {
+    #[display("it timed out")]
     Timeout,
+    #[display("a producer initialised its transactional id")]
     InitProducer,
+    #[display("an operator asked for it")]
     Operator,
 }
 
@@ -129,21 +132,5 @@ impl Producer {
 
     pub(crate) fn raised(self) -> Self {
         Self { id: self.id, epoch: ProducerEpoch(self.epoch.0.saturating_add(1)) }
-    }
-}
-
-impl fmt::Display for State {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-impl fmt::Display for AbortCause {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Timeout => "it timed out",
-            Self::InitProducer => "a producer initialised its transactional id",
-            Self::Operator => "an operator asked for it",
-        })
     }
 }

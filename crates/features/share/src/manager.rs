@@ -20,7 +20,6 @@ mod store_task;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,7 +40,8 @@ use loaded::LoadedPartition;
 const SHARE_PARTITIONS_MAX: usize = 100_000;
 
 /// Serves the share-partitions that this node leads. Cheap to clone.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("SharePartitionManager")]
 pub struct SharePartitionManager(Arc<ManagerInner>);
 
 struct ManagerInner {
@@ -218,11 +218,5 @@ impl ManagerInner {
 impl Group {
     fn loaded_partitions(&self) -> impl Iterator<Item = Arc<LoadedPartition>> {
         self.slots.values().filter_map(|slot| slot.get().cloned())
-    }
-}
-
-impl fmt::Debug for SharePartitionManager {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SharePartitionManager").finish_non_exhaustive()
     }
 }

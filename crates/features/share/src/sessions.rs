@@ -4,7 +4,6 @@
 mod messages;
 
 use std::collections::{HashMap, HashSet};
-use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -48,7 +47,8 @@ const FINAL_EPOCH: i32 = -1;
 type Key = (GroupId, ShareMemberId);
 
 /// The share sessions of one node. Cheap to clone.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Sessions")]
 pub struct Sessions(Arc<Table>);
 
 struct Table {
@@ -392,10 +392,4 @@ fn read_checker(
 ) -> impl FnMut(TopicIdPartition) -> Result<(), ShareError> {
     let mut check = context.permit.read_checker();
     move |at| Ok(check(&Topic::Id(at.topic_id.0))?)
-}
-
-impl fmt::Debug for Sessions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Sessions").finish_non_exhaustive()
-    }
 }

@@ -1,13 +1,13 @@
 //! Work whose panic is only its own failure.
 
-use std::fmt;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::task::Poll;
 
 /// The work has panicked. Only the log has the panic's message, because it can quote other clients' data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display("internal error: this is a bug in Thalweg, and the node's log has the details")]
 pub struct Panicked;
 
 /// Turns a panic of `work` into an error. The caller must discard what `work` may have left half changed.
@@ -23,14 +23,6 @@ pub fn contained<F: Future + Unpin>(
         Ok(poll) => poll.map(Ok),
         Err(panicked) => Poll::Ready(Err(panicked)),
     })
-}
-
-impl fmt::Display for Panicked {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(
-            "internal error: this is a bug in Thalweg, and the node's log has the details",
-        )
-    }
 }
 
 impl std::error::Error for Panicked {}

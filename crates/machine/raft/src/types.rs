@@ -29,7 +29,8 @@ pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
 pub(crate) type Snapshot = openraft::Snapshot<LeaderId, Membership, crate::snapshot::SnapshotFile>;
 
 /// Facts that commit and apply together.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{} records, {} bytes", self.0.len(), self.size_bytes())]
 pub(crate) struct Facts(pub(crate) Vec<Bytes>);
 
 impl Facts {
@@ -50,12 +51,6 @@ pub(crate) fn facts_bytes(entry: &Entry) -> usize {
 impl fmt::Debug for Facts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
-    }
-}
-
-impl fmt::Display for Facts {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} records, {} bytes", self.0.len(), self.size_bytes())
     }
 }
 

@@ -10,7 +10,8 @@ pub use keys::KEYS;
 pub(crate) use keys::UNBOUNDED;
 
 /// A process that reads settings.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 pub enum Service {
     /// A whole system in one process.
     Standalone,
@@ -204,19 +205,6 @@ impl Key {
     /// The environment variable that sets this key.
     pub fn variable(&self) -> String {
         format!("{PREFIX}__{}", self.path.replace('.', "__").to_uppercase())
-    }
-}
-
-impl fmt::Display for Service {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Standalone => "standalone",
-            Self::Controller => "controller",
-            Self::Broker => "broker",
-            Self::Coordinator => "coordinator",
-            Self::Gateway => "gateway",
-            Self::Edge => "edge",
-        })
     }
 }
 

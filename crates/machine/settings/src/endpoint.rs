@@ -15,7 +15,8 @@ pub struct HostPort {
 }
 
 /// A controller that votes.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{node_id}@{endpoint}")]
 pub struct Voter {
     /// Above 0.
     pub node_id: i32,
@@ -79,12 +80,6 @@ impl FromStr for Voter {
         let (id, endpoint) = text.split_once('@').ok_or_else(invalid)?;
         let node_id = id.parse().ok().filter(|id| *id > 0).ok_or_else(invalid)?;
         Ok(Self { node_id, endpoint: endpoint.parse().map_err(|_| invalid())? })
-    }
-}
-
-impl fmt::Display for Voter {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@{}", self.node_id, self.endpoint)
     }
 }
 

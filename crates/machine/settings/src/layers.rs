@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::ffi::OsString;
-use std::fmt;
 use std::path::PathBuf;
 
 use config::{Config, Environment, Source as _, Value, ValueKind};
@@ -15,15 +14,20 @@ use crate::spelling::{nearest, variable_meant};
 use crate::{advertised, file};
 
 /// Where a value is from.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub enum Source {
+    #[display("default")]
     Default,
     /// A default that `thalweg dev` has in place of the usual one.
+    #[display("default of dev")]
     Dev,
+    #[display("file {}", _0.display())]
     File(PathBuf),
     /// Name of the variable.
+    #[display("environment {_0}")]
     Environment(String),
     /// The flag as typed, with its dashes.
+    #[display("flag {_0}")]
     Flag(&'static str),
 }
 
@@ -432,16 +436,4 @@ fn typed(
         builder = builder.set_override(*path, ValueKind::from(value.clone()))?;
     }
     builder.build()?.try_deserialize()
-}
-
-impl fmt::Display for Source {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Default => f.write_str("default"),
-            Self::Dev => f.write_str("default of dev"),
-            Self::File(path) => write!(f, "file {}", path.display()),
-            Self::Environment(variable) => write!(f, "environment {variable}"),
-            Self::Flag(flag) => write!(f, "flag {flag}"),
-        }
-    }
 }

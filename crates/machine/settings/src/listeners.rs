@@ -1,6 +1,5 @@
 //! The listeners that clients connect to, and what TLS on them needs.
 
-use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -26,7 +25,8 @@ const LISTENERS_MAX: usize = 16;
 const NAME_BYTES_MAX: usize = 64;
 
 /// How a listener's connections are secured, by Kafka's names.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum Protocol {
     Plaintext,
     Ssl,
@@ -200,17 +200,6 @@ impl FromStr for Protocol {
             _ => Err("the protocol must be PLAINTEXT, SASL_PLAINTEXT, SASL_SSL, or SSL for TLS"
                 .to_owned()),
         }
-    }
-}
-
-impl fmt::Display for Protocol {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Plaintext => "PLAINTEXT",
-            Self::Ssl => "SSL",
-            Self::SaslPlaintext => "SASL_PLAINTEXT",
-            Self::SaslSsl => "SASL_SSL",
-        })
     }
 }
 

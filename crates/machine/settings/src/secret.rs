@@ -1,6 +1,5 @@
 //! Passwords and tokens. A setting names where one is kept, and is never the secret itself (S8).
 
-use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
@@ -15,13 +14,16 @@ const QUOTES: [(char, char); 4] =
     [('"', '"'), ('\'', '\''), ('\u{201c}', '\u{201d}'), ('\u{2018}', '\u{2019}')];
 
 /// One line of secret text. It has no `Display`, its `Debug` text hides it, and it is wiped when dropped.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("Secret(hidden)")]
 pub struct Secret(Zeroizing<String>);
 
 /// Where a secret is kept: `file:PATH` or `env:NAME`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub enum SecretSource {
+    #[display("file {}", _0.display())]
     File(PathBuf),
+    #[display("variable {_0}")]
     Variable(String),
 }
 
@@ -123,21 +125,6 @@ impl FromStr for SecretSource {
             Some(("env", name)) if is_name(name) => Ok(Self::Variable(name.to_owned())),
             _ => Err("expected file:PATH or env:NAME"),
         }
-    }
-}
-
-impl fmt::Display for SecretSource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File(path) => write!(f, "file {}", path.display()),
-            Self::Variable(name) => write!(f, "variable {name}"),
-        }
-    }
-}
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Secret(hidden)")
     }
 }
 

@@ -1,6 +1,5 @@
 //! The `security` section: TLS between nodes, the first user, and listeners that are open to unauthenticated clients.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -47,7 +46,8 @@ pub enum OpenListeners {
 }
 
 /// A listener beyond loopback that lacks TLS or authentication.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("anyone who reaches the listener `{name}` at {address} can {danger}")]
 pub struct OpenListener {
     pub name: String,
     pub address: SocketAddr,
@@ -113,13 +113,6 @@ impl Settings {
             problems.extend(self.open_listeners(service).into_iter().map(Problem::Open));
         }
         problems
-    }
-}
-
-impl fmt::Display for OpenListener {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, address, danger, .. } = self;
-        write!(f, "anyone who reaches the listener `{name}` at {address} can {danger}")
     }
 }
 

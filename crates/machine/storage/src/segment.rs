@@ -48,16 +48,11 @@ pub(crate) enum Patience {
 }
 
 /// Why a look-up gives nothing.
-#[derive(Debug)]
+#[derive(Debug, derive_more::From)]
 pub(crate) enum Miss {
     WouldWait,
+    #[from]
     Failed(ReadError),
-}
-
-impl From<ReadError> for Miss {
-    fn from(error: ReadError) -> Self {
-        Self::Failed(error)
-    }
 }
 
 impl Miss {

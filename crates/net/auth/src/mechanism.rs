@@ -1,12 +1,11 @@
 //! The SASL mechanisms, and the header that two of them share.
 
-use std::fmt;
-
 use thalweg_types::ScramMechanism;
 
 use crate::Failure;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display("{}", self.name())]
 pub enum Mechanism {
     Scram(ScramMechanism),
     Plain,
@@ -77,10 +76,4 @@ pub(crate) fn unescaped(name: &str) -> Result<String, Failure> {
         return Err(Failure::Malformed("an equals sign in a name must be written as =3D"));
     }
     Ok(name.replace("=2C", ",").replace("=3D", "="))
-}
-
-impl fmt::Display for Mechanism {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
 }

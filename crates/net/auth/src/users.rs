@@ -1,6 +1,5 @@
 //! The cluster's users, and decoys for those that do not exist.
 
-use std::fmt;
 use std::sync::Arc;
 
 use ring::hmac;
@@ -17,6 +16,8 @@ pub trait Users: Send + Sync + 'static {
 }
 
 /// Looks users up so that a client cannot tell an unknown one from a wrong password.
+#[derive(derive_more::Debug)]
+#[debug("Accounts")]
 pub struct Accounts {
     users: Arc<dyn Users>,
     /// Known only to this process.
@@ -75,12 +76,6 @@ impl Account {
     pub(crate) fn identity(&self, name: &str) -> Identity {
         let (mechanism, credential) = (self.mechanism, Arc::clone(&self.credential));
         Identity { proof: Proof::Password { mechanism, credential }, ..Identity::user(name) }
-    }
-}
-
-impl fmt::Debug for Accounts {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Accounts").finish_non_exhaustive()
     }
 }
 

@@ -1,6 +1,5 @@
 //! The calls to a bucket, and what is common to them: threads, a deadline and metrics.
 
-use std::fmt;
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::pin::pin;
@@ -37,7 +36,8 @@ const BYTES_PER_DEADLINE: f64 = (32 << 20) as f64;
 const NAMES_PER_CALL: usize = 1000;
 
 /// Paths are relative to the URL's prefix. Calls may be awaited from any runtime.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Bucket({:?})", self.0.url)]
 pub struct Bucket(Arc<Shared>);
 
 struct Shared {
@@ -287,12 +287,6 @@ impl Call {
             }
         }
         Ok((page, None))
-    }
-}
-
-impl fmt::Debug for Bucket {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Bucket").field(&self.0.url).finish()
     }
 }
 

@@ -1,6 +1,5 @@
 //! The state that all listeners of a process share: the users, the authentication mechanisms, and the record of attempts.
 
-use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -36,7 +35,8 @@ pub struct Options {
 }
 
 /// Cheap to clone.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Authenticator {{ options: {:?}, .. }}", self.0.options)]
 pub struct Authenticator(Arc<Shared>);
 
 struct Shared {
@@ -226,11 +226,5 @@ impl Authenticator {
         if outcome.is_err() {
             tokio::time::sleep(FAILURE_DELAY).await;
         }
-    }
-}
-
-impl fmt::Debug for Authenticator {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authenticator").field("options", &self.0.options).finish_non_exhaustive()
     }
 }

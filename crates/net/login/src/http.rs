@@ -1,6 +1,5 @@
 //! Authentication over gRPC and HTTP, where every request has an `authorization` header, or relies on the connection's certificate.
 
-use std::fmt;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -15,6 +14,8 @@ use crate::passwords::REMEMBERED_TIME;
 use crate::{Authenticator, Policy, Stranger};
 
 /// The authentication state of one connection.
+#[derive(derive_more::Debug)]
+#[debug("HttpSession {{ is_stranger: {:?}, .. }}", self.is_stranger())]
 pub struct HttpSession {
     authenticator: Authenticator,
     is_login_required: bool,
@@ -129,13 +130,5 @@ impl HttpSession {
                 Err(failure)
             }
         }
-    }
-}
-
-impl fmt::Debug for HttpSession {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("HttpSession")
-            .field("is_stranger", &self.is_stranger())
-            .finish_non_exhaustive()
     }
 }

@@ -6,6 +6,7 @@
 //! call surely never reached a service, its outcome is unknown.
 
 mod codes;
+mod setback;
 mod wire;
 
 use std::fmt;
@@ -15,6 +16,8 @@ use thalweg_panics::Panicked;
 use thalweg_proto::common::v1 as proto;
 use thalweg_types::{ErrorCode, LeaderEpoch, NodeId, Outcome, TopicPartition};
 use tonic::{Code, Status};
+
+pub use setback::Setback;
 
 /// Longest message for people; the rest is cut off. Details travel in a header list of limited size.
 const MESSAGE_BYTES_MAX: usize = 1024;

@@ -23,6 +23,7 @@
 
 mod accept;
 mod channel;
+mod clients;
 mod context;
 mod deadline;
 mod dialer;
@@ -47,12 +48,13 @@ pub mod unsent;
 mod watched;
 
 pub use channel::{InvalidEndpoint, channel, channel_in_memory, channel_tls};
+pub use clients::{Clients, turn_page};
 pub use context::{
     CLIENT_ID_HEADER, CallContext, ClientId, REGISTRY_CODE_HEADER, REQUEST_ID_HEADERS, context_of,
 };
 pub use deadline::{Deadline, deadline_of};
 pub use dialer::Dialer;
-pub use error::{Error, LeaderHint, RECORD_MESSAGES_MAX, RecordError};
+pub use error::{Error, LeaderHint, RECORD_MESSAGES_MAX, RecordError, Setback};
 pub use leader::{InvalidEndpoints, LeaderChannel, LeaderOptions, Leaderless};
 pub use limits::{
     HEADER_LIST_BYTES_MAX, MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, STREAMS_PER_CONNECTION_MAX,

@@ -1,7 +1,7 @@
 //! Counts the bytes between nodes, by purpose and by the peer's rack.
 //!
 //! The node that opens a connection counts both directions, because it knows the peer's rack from the metadata. So each byte is counted
-//! once, also with peers of older releases. A connection holds its counters, and a read or write costs one addition.
+//! once. A connection holds its counters, and a read or write costs one addition.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -11,12 +11,14 @@ pub mod ops;
 mod exposition;
 mod levels;
 mod logs;
+mod naming;
 mod process;
 mod readiness;
 mod registry;
 
 pub use levels::{LevelError, log_levels, set_log_levels};
 pub use logs::{InitLogsError, LogFormat, init_logs};
+pub use naming::{Handles, Scrape};
 pub use readiness::{Check, Readiness};
 pub use registry::Registry;
 

@@ -5,12 +5,11 @@ use std::sync::{Once, OnceLock};
 
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _, text};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::encoding::{DescriptorEncoder, text};
 use prometheus_client::registry;
 use thalweg_types::Caller;
 
+use crate::naming::Scrape as _;
 use crate::process::Process;
 
 /// First word of every metric of ours. The process's own metrics carry the names every Prometheus dashboard knows (`process_...`).
@@ -26,6 +25,8 @@ pub struct Registry {
     guard: OnceLock<Guard>,
 }
 
+#[derive(derive_more::Debug)]
+#[debug("Guard")]
 struct Guard {
     may_see_names: Box<dyn Fn(&Caller) -> bool + Send + Sync>,
     logged: Once,
@@ -90,12 +91,6 @@ impl Registry {
     }
 }
 
-impl fmt::Debug for Guard {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Guard")
-    }
-}
-
 impl Default for Registry {
     fn default() -> Self {
         Self::new()
@@ -103,24 +98,16 @@ impl Default for Registry {
 }
 
 /// Gauges that nobody keeps.
+#[derive(derive_more::Debug)]
+#[debug("Asked")]
 struct Asked<F>(F);
-
-impl<F> fmt::Debug for Asked<F> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Asked")
-    }
-}
 
 impl<F, const N: usize> Collector for Asked<F>
 where
     F: Fn() -> [(&'static str, &'static str, i64); N] + Send + Sync + 'static,
 {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        for (name, help, value) in (self.0)() {
-            let metric = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            ConstGauge::new(value).encode(metric)?;
-        }
-        Ok(())
+        (self.0)().into_iter().try_for_each(|(name, help, value)| encoder.gauge(name, help, value))
     }
 }
 

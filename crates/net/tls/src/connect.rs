@@ -1,6 +1,5 @@
 //! The client's handshake, and why it failed.
 
-use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -38,7 +37,8 @@ pub struct ClientFiles {
 }
 
 /// Opens TLS connections. Cheap to clone.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Connector {{ application: {application:?}, .. }}")]
 pub struct Connector {
     config: Arc<ClientConfig>,
     application: Application,
@@ -118,12 +118,6 @@ impl Connector {
             return Err(error.into());
         }
         Ok(stream)
-    }
-}
-
-impl fmt::Debug for Connector {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Connector").field("application", &self.application).finish_non_exhaustive()
     }
 }
 

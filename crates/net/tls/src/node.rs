@@ -16,7 +16,6 @@ mod roots;
 mod stream;
 mod verifier;
 
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +46,8 @@ const RENEWAL_INTERVAL: SignedDuration = SignedDuration::from_hours(24);
 const OWN_NAME: &str = "Thalweg node";
 
 /// A node's role, as its certificate proves it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{}", self.name())]
 pub enum Role {
     Controller,
     Broker,
@@ -79,6 +79,8 @@ pub struct NodeFiles {
 type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
 /// Both ends of a process's connections to other nodes.
+#[derive(derive_more::Debug)]
+#[debug("Node {{ files: {files:?}, .. }}")]
 pub struct Node {
     role: Role,
     files: NodeFiles,
@@ -263,17 +265,5 @@ impl Contents {
         let key = rustls::pki_types::PrivateKeyDer::Pkcs8(key.serialize_der().into());
         CertifiedKey::from_der(vec![signed], key, &crate::provider())
             .map_err(|_| self.key.error(FileProblem::UnsupportedKey))
-    }
-}
-
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-impl fmt::Debug for Node {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Node").field("files", &self.files).finish_non_exhaustive()
     }
 }

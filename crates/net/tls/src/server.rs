@@ -3,7 +3,6 @@
 //! Contents are compared, not times, so a file may be replaced in any way. All files take effect together or not at all. Open
 //! connections are not affected.
 
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +39,8 @@ pub struct ClientCertificates {
 }
 
 /// The TLS side of all listeners of a process.
+#[derive(derive_more::Debug)]
+#[debug("Server {{ files: {files:?}, .. }}")]
 pub struct Server {
     files: ServerFiles,
     state: Mutex<State>,
@@ -109,12 +110,6 @@ impl Server {
             Application::Kafka | Application::Http => &loaded.kafka,
             Application::Grpc => &loaded.grpc,
         })
-    }
-}
-
-impl fmt::Debug for Server {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Server").field("files", &self.files).finish_non_exhaustive()
     }
 }
 

@@ -5,12 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use thalweg_proto::admin::v1 as admin;
-use thalweg_proto::admin::v1::admin_client::AdminClient;
-use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
-use thalweg_proto::mirror::v1::mirror_client::MirrorClient;
-use thalweg_proto::registry::v1::registry_client::RegistryClient;
-use thalweg_proto::security::v1::security_client::SecurityClient;
-use thalweg_rpc::MESSAGE_BYTES_MAX;
+use thalweg_rpc::Clients;
 use thalweg_tls::{Application, ClientFiles, Connector};
 use thalweg_types::ErrorCode;
 use tokio::runtime;
@@ -87,10 +82,11 @@ pub(crate) fn all_coordinators_listed(
 }
 
 /// The system as a client sees it.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, derive_more::Deref)]
 pub(crate) struct Server {
     pub(crate) uri: String,
-    channel: Channel,
+    #[deref]
+    clients: Clients<Channel>,
     is_anonymous: bool,
 }
 
@@ -115,36 +111,16 @@ impl Server {
             }
         };
         let channel = channel.map_err(|error| Failure::Usage(error.to_string()))?;
-        let channel = Channel::new(channel, login.as_ref())?;
+        let clients = Clients(Channel::new(channel, login.as_ref())?);
         Ok(Self {
             uri: uri.clone(),
-            channel,
+            clients,
             is_anonymous: login.is_none() && files.certificate_and_key.is_none(),
         })
     }
 
     pub(crate) fn channel(&self) -> Channel {
-        self.channel.clone()
-    }
-
-    pub(crate) fn admin(&self) -> AdminClient<Channel> {
-        AdminClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    pub(crate) fn consumer(&self) -> ConsumerClient<Channel> {
-        ConsumerClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    pub(crate) fn mirror(&self) -> MirrorClient<Channel> {
-        MirrorClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    pub(crate) fn registry(&self) -> RegistryClient<Channel> {
-        RegistryClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    pub(crate) fn security(&self) -> SecurityClient<Channel> {
-        SecurityClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+        self.clients.0.clone()
     }
 
     /// The failure of a call, with the address that it went to.
@@ -162,7 +138,7 @@ impl Server {
 
     /// Whether a stream has ended only because its token has expired, and `thalweg login` has a newer one.
     pub(crate) fn has_renewed(&self, code: ErrorCode) -> bool {
-        code == ErrorCode::SaslAuthenticationFailed && self.channel.is_renewed()
+        code == ErrorCode::SaslAuthenticationFailed && self.clients.0.is_renewed()
     }
 
     /// Whether another stream may go on where this one has ended.
@@ -194,9 +170,7 @@ impl Server {
     /// The log directory of every live broker, with the size of each replica.
     pub(crate) async fn storage(&self) -> Result<Vec<admin::BrokerStorage>, Failure> {
         let request = admin::DescribeStorageRequest { node_ids: Vec::new(), sizes: true };
-        let response =
-            self.admin().describe_storage(request).await.map_err(|status| self.failed(status))?;
-        Ok(response.into_inner().brokers)
+        Ok(self.answer(self.admin().describe_storage(request).await)?.brokers)
     }
 
     /// Bytes of the largest replica, by topic and partition.
@@ -217,9 +191,8 @@ impl Server {
     ) -> Result<admin::TopicDescription, Failure> {
         let request =
             admin::DescribeTopicsRequest { names: vec![name.to_owned()], topic_ids: Vec::new() };
-        let response =
-            self.admin().describe_topics(request).await.map_err(|status| self.failed(status))?;
-        match response.into_inner().topics.into_iter().next() {
+        let response = self.answer(self.admin().describe_topics(request).await)?;
+        match response.topics.into_iter().next() {
             Some(admin::TopicDescription { error: Some(error), .. }) => {
                 Err(Failure::refused(format!("topic {name}"), error))
             }

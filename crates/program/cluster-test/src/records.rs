@@ -18,8 +18,9 @@ use write::Writer;
 /// What a check writes to one partition.
 const SAMPLE_COUNT: u64 = 10;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum Protocol {
+    #[display("gRPC")]
     Grpc,
     Kafka,
 }
@@ -126,15 +127,6 @@ impl fmt::Display for Violations {
         let found = counts.iter().filter(|(count, _)| **count > 0);
         let found: Vec<_> = found.map(|(count, what)| format!("{count} {what}")).collect();
         write!(f, "records are wrong: {}", found.join(", "))
-    }
-}
-
-impl fmt::Display for Protocol {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Grpc => "gRPC",
-            Self::Kafka => "Kafka",
-        })
     }
 }
 

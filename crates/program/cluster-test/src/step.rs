@@ -3,7 +3,6 @@
 //! A check ends at its first failed step, so every failure comes in bounded time.
 
 use std::error::Error as _;
-use std::fmt;
 use std::time::Duration;
 
 use thalweg_client::ErrorKind;
@@ -37,15 +36,21 @@ pub(crate) struct Steps {
 }
 
 /// Why a check has not passed.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum Problem {
-    Failed { service: Option<String>, text: String },
+    #[display("{text}")]
+    Failed {
+        service: Option<String>,
+        text: String,
+    },
     Skipped(String),
+    #[display("it was interrupted")]
     Interrupted,
 }
 
 /// Why one attempt has failed.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, derive_more::Display)]
+#[display("{text}")]
 pub(crate) struct Fault {
     text: String,
     code: Option<ErrorCode>,
@@ -178,15 +183,6 @@ impl Problem {
     }
 }
 
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Failed { text, .. } | Self::Skipped(text) => f.write_str(text),
-            Self::Interrupted => f.write_str("it was interrupted"),
-        }
-    }
-}
-
 // ---- Fault ----
 
 impl Fault {
@@ -260,12 +256,6 @@ impl From<thalweg_client::Error> for Fault {
     fn from(error: thalweg_client::Error) -> Self {
         let is_retriable = error.retriable || error.kind == ErrorKind::UnknownTopic;
         Self { code: error.code, is_retriable, ..Self::wrong(error.message()) }
-    }
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
     }
 }
 

@@ -7,15 +7,9 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use http::{Request, Response, StatusCode};
 use thalweg_metadata_feed::Feed;
-use thalweg_proto::admin::v1::admin_client::AdminClient;
-use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_proto::consumer::v1::{SearchRequest, SearchResponse};
-use thalweg_proto::mirror::v1::mirror_client::MirrorClient;
-use thalweg_proto::producer::v1::producer_client::ProducerClient;
-use thalweg_proto::registry::v1::registry_client::RegistryClient;
-use thalweg_proto::security::v1::security_client::SecurityClient;
 use thalweg_queue_admin::Fault;
-use thalweg_rpc::{Deadline, Error, MESSAGE_BYTES_MAX, Routes};
+use thalweg_rpc::{Clients, Deadline, Error, Routes};
 use thalweg_types::{Caller, ErrorCode, PartitionIndex};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
@@ -34,10 +28,16 @@ pub(crate) const SEARCH_WAIT: Duration = Duration::from_secs(7);
 /// A service that reaches its deadline answers with what it has. This leaves it the time to do so.
 const GRACE: Duration = Duration::from_millis(500);
 
-#[derive(Clone)]
+#[derive(Clone, derive_more::Deref)]
 pub(crate) struct Gateway {
-    services: Routes,
+    #[deref]
+    clients: Clients<Transport>,
     feed: Feed,
+}
+
+#[derive(Clone)]
+pub(crate) struct Transport {
+    services: Routes,
     caller: Arc<Caller>,
     call_time_max: Duration,
 }
@@ -45,7 +45,10 @@ pub(crate) struct Gateway {
 impl Gateway {
     pub(crate) fn new(parts: &Parts, caller: Arc<Caller>) -> Self {
         let (services, feed) = (parts.services.clone(), parts.feed.clone());
-        Self { services, feed, caller, call_time_max: CALL_TIME_MAX }
+        Self {
+            clients: Clients(Transport { services, caller, call_time_max: CALL_TIME_MAX }),
+            feed,
+        }
     }
 
     /// A call that names a leaderless partition waits for its next leader, and so uses up its whole deadline.
@@ -57,40 +60,18 @@ impl Gateway {
 
     /// For a call that is meant to take `time`.
     pub(crate) fn waiting(&self, time: Duration) -> Self {
-        Self { call_time_max: time + CALL_TIME_MAX, ..self.clone() }
-    }
-
-    pub(crate) fn admin(&self) -> AdminClient<Self> {
-        AdminClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    pub(crate) fn consumer(&self) -> ConsumerClient<Self> {
-        ConsumerClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    pub(crate) fn mirror(&self) -> MirrorClient<Self> {
-        MirrorClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    pub(crate) fn producer(&self) -> ProducerClient<Self> {
-        ProducerClient::new(self.clone())
-    }
-
-    pub(crate) fn registry(&self) -> RegistryClient<Self> {
-        RegistryClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    pub(crate) fn security(&self) -> SecurityClient<Self> {
-        SecurityClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+        let mut gateway = self.clone();
+        gateway.clients.0.call_time_max = time + CALL_TIME_MAX;
+        gateway
     }
 }
 
 impl thalweg_queue_admin::Gateway for Gateway {
-    type Transport = Self;
+    type Transport = Transport;
     type Error = Problem;
 
-    fn transport(&self) -> Self {
-        self.clone()
+    fn clients(&self) -> &Clients<Transport> {
+        self
     }
 
     async fn search(&self, request: &SearchRequest) -> Result<SearchResponse, Problem> {
@@ -118,7 +99,7 @@ impl thalweg_queue_admin::Gateway for Gateway {
     }
 }
 
-impl Service<Request<Body>> for Gateway {
+impl Service<Request<Body>> for Transport {
     type Response = Response<Body>;
     type Error = Status;
     type Future = BoxFuture<'static, Result<Response<Body>, Status>>;

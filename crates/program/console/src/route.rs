@@ -71,7 +71,7 @@ pub(crate) enum Action {
     DeleteQuota,
 }
 
-const PATHS: [(Route, &str); 57] = [
+const PATHS: [(Route, &str); 56] = [
     (Route::Cluster, "/"),
     (Route::Broker, "/broker"),
     (Route::Backups, "/backups"),
@@ -83,8 +83,6 @@ const PATHS: [(Route, &str); 57] = [
     (Route::Config, "/topic/config"),
     (Route::Records, "/topic/records"),
     (Route::Record, "/topic/record"),
-    // Links from release 0.2.0 find a key here.
-    (Route::Records, "/topic/search"),
     (Route::Download, "/topic/download"),
     (Route::Bytes, "/topic/record/bytes"),
     (Route::Tail, "/topic/tail"),

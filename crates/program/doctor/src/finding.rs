@@ -1,23 +1,25 @@
 //! A finding: its severity, its description and the advice.
 
-use std::fmt;
-
 use serde::Serialize;
 
 /// Names told of many.
 pub(crate) const NAMED_MAX: usize = 5;
 
 /// From the least to the worst.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, derive_more::Display)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
     /// Looked at, and fine.
+    #[display("ok")]
     Ok,
     /// Worth knowing.
+    #[display("note")]
     Note,
     /// It works now, but may work badly or fail later.
+    #[display("warning")]
     Warning,
     /// Something does not work.
+    #[display("ERROR")]
     Error,
 }
 
@@ -69,16 +71,5 @@ impl Finding {
 
     pub fn error(check: &'static str, what: impl Into<String>, advice: impl Into<String>) -> Self {
         Self::new(Severity::Error, check, what, advice)
-    }
-}
-
-impl fmt::Display for Severity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Ok => "ok",
-            Self::Note => "note",
-            Self::Warning => "warning",
-            Self::Error => "ERROR",
-        })
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_proto::stubs::Transport;
+use thalweg_rpc::turn_page;
 use tonic::Status;
 
 use crate::view::View;
@@ -67,10 +68,9 @@ impl Readers {
             let ids = readers.into_iter().map(|it| it.group_id).collect();
             let readers = self.lags(admin, topic, ids, false).await?;
             self.groups.extend(readers);
-            if page.next_page_token.is_empty() {
+            if !turn_page(&mut request.page_token, page.next_page_token)? {
                 return Ok(view);
             }
-            request.page_token = page.next_page_token;
         }
     }
 

@@ -7,13 +7,10 @@ use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderName, Request, Response};
 use thalweg_kafka::faults::{CloseFlag, Target};
 use thalweg_login::HttpSession;
-use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
-use thalweg_proto::producer::v1::producer_client::ProducerClient;
-use thalweg_proto::registry::v1::registry_client::RegistryClient;
 use thalweg_routes::TopicShape;
 use thalweg_rpc::stack::identify::refused;
 use thalweg_rpc::unsent::Outlet;
-use thalweg_rpc::{CLIENT_ID_HEADER, Error, GrpcService, MESSAGE_BYTES_MAX, REQUEST_ID_HEADERS};
+use thalweg_rpc::{CLIENT_ID_HEADER, Clients, Error, GrpcService, REQUEST_ID_HEADERS};
 use thalweg_telemetry::ops::Client;
 use thalweg_types::access::Operation;
 use thalweg_types::{Caller, ErrorCode};
@@ -100,16 +97,8 @@ impl Gateway {
             .unwrap_or_default()
     }
 
-    pub(crate) fn consumer(&self) -> ConsumerClient<Self> {
-        ConsumerClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    pub(crate) fn registry(&self) -> RegistryClient<Self> {
-        RegistryClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    pub(crate) fn producer(&self) -> ProducerClient<Self> {
-        ProducerClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    pub(crate) fn clients(&self) -> Clients<Self> {
+        Clients(self.clone())
     }
 }
 

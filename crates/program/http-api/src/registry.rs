@@ -49,7 +49,7 @@ pub(crate) async fn answer(call: Call<'_>, path: &[&str], body: Body) -> Result<
         whole => whole,
     };
     let input = Input::read(&call, body).await?;
-    let mut routes = Routes { registry: call.gateway.registry(), input };
+    let mut routes = Routes { registry: call.gateway.clients().registry(), input };
     let json = match call.head.method {
         Method::GET | Method::HEAD => get(&call, &mut routes, path).await,
         Method::POST => post(&mut routes, path).await,

@@ -18,18 +18,14 @@ use thalweg_mirror_core::follow::Append;
 use thalweg_mirror_core::round::Offsets;
 use thalweg_mirror_core::survey::{Pair, TargetTopic, TargetView};
 use thalweg_proto::admin::v1 as admin;
-use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_proto::admin::v1::config_change::Change;
 use thalweg_proto::common::v1::{ErrorDetail, IsolationLevel};
-use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_proto::consumer::v1::{FetchFormat, FetchPartition, FetchRequest};
 use thalweg_proto::mirror::v1 as proto;
-use thalweg_proto::mirror::v1::mirror_client::MirrorClient;
 use thalweg_proto::producer::v1::ProduceRequest;
 use thalweg_proto::producer::v1::produce_request::Payload;
-use thalweg_proto::producer::v1::producer_client::ProducerClient;
 use thalweg_proto::stubs::Transport;
-use thalweg_rpc::MESSAGE_BYTES_MAX;
+use thalweg_rpc::Clients;
 use thalweg_types::{AgreedTime, Offset, Timestamp, TopicId, TopicName, TopicPartition};
 use tokio::sync::OnceCell;
 
@@ -46,8 +42,10 @@ const TOPICS_PER_CALL: usize = 100;
 
 const FETCH_WAIT_MS: u32 = 500;
 
+#[derive(derive_more::Deref)]
 pub struct Gateway<T> {
-    transport: T,
+    #[deref]
+    clients: Clients<T>,
     /// Only the caller knows the flags that mend a failed connection.
     explain: Box<dyn Fn(tonic::Status) -> Error + Send + Sync>,
     pub(crate) replication_factor: Option<u16>,
@@ -87,7 +85,7 @@ impl<T: Transport + Clone + Sync> Gateway<T> {
         let clock =
             Arc::new(ClusterTime { machine: SystemClock::new(), skew_ms: AtomicI64::new(0) });
         Self {
-            transport,
+            clients: Clients(transport),
             explain: Box::new(explain),
             replication_factor,
             cluster_id: OnceCell::new(),
@@ -107,18 +105,6 @@ impl<T: Transport + Clone + Sync> Gateway<T> {
         Ok(found.brokers.iter().map(|it| it.usable_bytes.unwrap_or(0)).collect())
     }
 
-    fn admin(&self) -> AdminClient<T> {
-        AdminClient::new(self.transport.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    fn consumer(&self) -> ConsumerClient<T> {
-        ConsumerClient::new(self.transport.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    fn mirror(&self) -> MirrorClient<T> {
-        MirrorClient::new(self.transport.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
     async fn call<R>(
         &self,
         call: impl Future<Output = tonic::Result<tonic::Response<R>>>,
@@ -129,14 +115,7 @@ impl<T: Transport + Clone + Sync> Gateway<T> {
     }
 
     async fn topics(&self) -> Result<Vec<admin::TopicListing>, Error> {
-        let (mut all, mut request) = (Vec::new(), admin::ListTopicsRequest::default());
-        loop {
-            let page = self.call(self.admin().list_topics(request.clone())).await?;
-            all.extend(page.topics);
-            if !turn_page(&mut request.page_token, page.next_page_token)? {
-                return Ok(all);
-            }
-        }
+        Ok(self.call(self.all_topics(admin::ListTopicsRequest::default())).await?.topics)
     }
 
     async fn logs(&self, pairs: &[Pair]) -> Vec<Result<proto::Log, Error>> {
@@ -355,7 +334,7 @@ impl<T: Transport + Clone + Sync> Target for Gateway<T> {
             payload: Some(Payload::Batch(batch)),
             ..Default::default()
         };
-        self.call(ProducerClient::new(self.transport.clone()).produce(request)).await.map(drop)
+        self.call(self.producer().produce(request)).await.map(drop)
     }
 
     async fn report(
@@ -419,15 +398,6 @@ impl<T: Transport + Clone + Sync> Target for Gateway<T> {
         };
         self.fetch(wanted, request).await
     }
-}
-
-/// Whether there is another page.
-fn turn_page(token: &mut String, next: String) -> Result<bool, Error> {
-    if !next.is_empty() && next == *token {
-        return Err(unexpected("the same page came twice"));
-    }
-    *token = next;
-    Ok(!token.is_empty())
 }
 
 fn resource(topic: &TopicName) -> admin::ConfigResource {

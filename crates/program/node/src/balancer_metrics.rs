@@ -8,7 +8,7 @@ use prometheus_client::metrics::MetricType::{Counter, Gauge};
 use prometheus_client::metrics::counter::ConstCounter;
 use thalweg_controller::{BalancerFigures, BalancerWatch};
 use thalweg_metadata_core::{ObstacleKind, Reason};
-use thalweg_telemetry::Registry;
+use thalweg_telemetry::{Registry, Scrape as _};
 
 #[derive(Debug)]
 struct BalancerMetrics(BalancerWatch);
@@ -20,24 +20,13 @@ pub(super) fn register(balancer: BalancerWatch, registry: &Registry) {
 impl Collector for BalancerMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let BalancerFigures { present, started, cancelled } = self.0.now();
-        for (name, help, value) in [
-            ("balancer_moves", "Reassignments in progress", present.moves as u64),
-            (
-                "balancer_moves_waiting",
-                "Planned moves that wait for their turn",
-                present.waiting_moves as u64,
-            ),
-            (
-                "balancer_moves_stuck",
-                "Moves that have not advanced for a minute",
-                present.stuck_moves as u64,
-            ),
-            ("balancer_left_bytes", "Bytes that the moves have yet to copy", present.bytes_left),
-        ] {
-            encoder
-                .encode_descriptor(name, help, None, Gauge)?
-                .encode_gauge(&value.cast_signed())?;
-        }
+        encoder.gauge("balancer_moves", "Reassignments in progress", present.moves)?;
+        let help = "Planned moves that wait for their turn";
+        encoder.gauge("balancer_moves_waiting", help, present.waiting_moves)?;
+        let help = "Moves that have not advanced for a minute";
+        encoder.gauge("balancer_moves_stuck", help, present.stuck_moves)?;
+        let help = "Bytes that the moves have yet to copy";
+        encoder.gauge("balancer_left_bytes", help, present.bytes_left)?;
         let help = "1 while something keeps replicas from moving as they should";
         let mut family = encoder.encode_descriptor("balancer_obstacles", help, None, Gauge)?;
         for kind in ObstacleKind::ALL {
@@ -52,7 +41,6 @@ impl Collector for BalancerMetrics {
             count.encode(family.encode_family(&[("reason", reason.name())])?)?;
         }
         let help = "Moves that the balancer has cancelled";
-        let counter = encoder.encode_descriptor("balancer_moves_cancelled", help, None, Counter)?;
-        ConstCounter::new(cancelled).encode(counter)
+        encoder.counter("balancer_moves_cancelled", help, cancelled)
     }
 }

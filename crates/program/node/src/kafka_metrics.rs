@@ -7,9 +7,8 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
-use prometheus_client::metrics::gauge::ConstGauge;
-use prometheus_client::registry::Unit;
 use thalweg_kafka::listener::Counters;
+use thalweg_telemetry::Scrape as _;
 
 /// Names what a listener has counted.
 #[derive(Debug)]
@@ -18,60 +17,26 @@ pub(super) struct KafkaMetrics(pub(super) Arc<Counters>);
 impl Collector for KafkaMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let counted = self.0.snapshot();
-        let open = i64::try_from(counted.connections_open).unwrap_or(i64::MAX);
-        let gauge = ConstGauge::new(open);
-        let help = "Kafka connections open";
-        gauge.encode(encoder.encode_descriptor(
+        encoder.gauge(
             "kafka_connections_open",
-            help,
-            None,
-            MetricType::Gauge,
-        )?)?;
-        for (name, help, unit, count) in [
-            ("connections_opened", "Kafka connections accepted", None, counted.connections_opened),
-            (
-                "connections_refused",
-                "Kafka connections closed because a connection limit was reached",
-                None,
-                counted.connections_refused,
-            ),
-            (
-                "connections_idle",
-                "Kafka connections closed for making no progress",
-                None,
-                counted.connections_idle,
-            ),
-            ("accept_errors", "Failures to accept a Kafka connection", None, counted.accept_errors),
-            (
-                "requests_malformed",
-                "Kafka requests that could not be decoded",
-                None,
-                counted.requests_malformed,
-            ),
-            (
-                "requests_unsupported",
-                "Kafka requests with an unsupported API or version",
-                None,
-                counted.requests_unsupported,
-            ),
-            (
-                "responses_failed",
-                "Kafka responses that could not be encoded",
-                None,
-                counted.responses_failed,
-            ),
-            ("received", "Bytes received from Kafka clients", Some(Unit::Bytes), counted.bytes_in),
-            ("sent", "Bytes sent to Kafka clients", Some(Unit::Bytes), counted.bytes_out),
-        ] {
-            let name = format!("kafka_{name}");
-            let counter = ConstCounter::new(count);
-            counter.encode(encoder.encode_descriptor(
-                &name,
-                help,
-                unit.as_ref(),
-                MetricType::Counter,
-            )?)?;
-        }
+            "Kafka connections open",
+            counted.connections_open,
+        )?;
+        let mut count = |name, help, value| encoder.counter(&format!("kafka_{name}"), help, value);
+        count("connections_opened", "Kafka connections accepted", counted.connections_opened)?;
+        let help = "Kafka connections closed because a connection limit was reached";
+        count("connections_refused", help, counted.connections_refused)?;
+        let help = "Kafka connections closed for making no progress";
+        count("connections_idle", help, counted.connections_idle)?;
+        count("accept_errors", "Failures to accept a Kafka connection", counted.accept_errors)?;
+        let help = "Kafka requests that could not be decoded";
+        count("requests_malformed", help, counted.requests_malformed)?;
+        let help = "Kafka requests with an unsupported API or version";
+        count("requests_unsupported", help, counted.requests_unsupported)?;
+        let help = "Kafka responses that could not be encoded";
+        count("responses_failed", help, counted.responses_failed)?;
+        count("received_bytes", "Bytes received from Kafka clients", counted.bytes_in)?;
+        count("sent_bytes", "Bytes sent to Kafka clients", counted.bytes_out)?;
         let help = "Kafka requests, by API";
         let mut family =
             encoder.encode_descriptor("kafka_requests", help, None, MetricType::Counter)?;

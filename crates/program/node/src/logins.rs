@@ -16,7 +16,7 @@ use thalweg_login::{Authenticator, Mechanism, Options, Policy, Tokens};
 use thalweg_metadata_core::Endpoint;
 use thalweg_panics::essential;
 use thalweg_settings::{Service, Settings};
-use thalweg_telemetry::Registry;
+use thalweg_telemetry::{Registry, Scrape as _};
 
 use super::error::StartError;
 use keys::KeySource;
@@ -108,21 +108,9 @@ impl Collector for LoginMetrics {
             let labels = [("method", method), ("result", result)];
             ConstCounter::new(count).encode(attempts.encode_family(&labels)?)?;
         }
-        for (name, help, count) in [
-            (
-                "login_strangers_refused",
-                "Connections closed because too many had not authenticated",
-                figures.strangers_refused,
-            ),
-            (
-                "login_sessions_expired",
-                "Connections and streams ended because their session had expired",
-                figures.sessions_expired,
-            ),
-        ] {
-            ConstCounter::new(count)
-                .encode(encoder.encode_descriptor(name, help, None, counter)?)?;
-        }
-        Ok(())
+        let help = "Connections closed because too many had not authenticated";
+        encoder.counter("login_strangers_refused", help, figures.strangers_refused)?;
+        let help = "Connections and streams ended because their session had expired";
+        encoder.counter("login_sessions_expired", help, figures.sessions_expired)
     }
 }

@@ -1,6 +1,5 @@
 //! One dead letter, and the choice of some.
 
-use std::fmt;
 use std::str::FromStr;
 
 use thalweg_notation::hidden::escaped;
@@ -29,7 +28,8 @@ pub struct Letter {
 }
 
 /// Where a letter's record is. It is typed as `TOPIC:PARTITION:OFFSET`.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, derive_more::Display)]
+#[display("offset {offset} of {}-{partition}", escaped(&self.topic, &[]))]
 pub struct Origin {
     pub topic: String,
     pub partition: i32,
@@ -166,11 +166,5 @@ impl FromStr for Origin {
             Some(Self { topic: topic.to_owned(), partition, offset })
         };
         parsed().ok_or_else(|| format!("{text:.300?} is not TOPIC:PARTITION:OFFSET"))
-    }
-}
-
-impl fmt::Display for Origin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "offset {} of {}-{}", self.offset, escaped(&self.topic, &[]), self.partition)
     }
 }

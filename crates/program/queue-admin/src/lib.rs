@@ -19,6 +19,7 @@ mod redrive;
 use thalweg_proto::common::v1::ErrorDetail;
 use thalweg_proto::consumer::v1::{SearchRequest, SearchResponse};
 use thalweg_proto::stubs::Transport;
+use thalweg_rpc::Clients;
 use tonic::{Response, Status};
 
 pub use cause::{SimilarCauses, cause_kind};
@@ -29,10 +30,10 @@ pub use redrive::{IfMissing, Redrive, Sent};
 
 /// A gateway as its caller reaches it, with that caller's patience and errors.
 pub trait Gateway: Sync {
-    type Transport: Transport;
+    type Transport: Transport + Clone;
     type Error: Send;
 
-    fn transport(&self) -> Self::Transport;
+    fn clients(&self) -> &Clients<Self::Transport>;
 
     /// Fails if a partition keeps failing, because callers repeat the search until no range remains.
     fn search(

@@ -4,11 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use thalweg_notation::hidden::escaped;
 use thalweg_proto::admin::v1 as admin;
-use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
-use thalweg_rpc::MESSAGE_BYTES_MAX;
 use thalweg_types::progress_group;
 
 use crate::progress::{Progress, SPAN_MAX};
@@ -69,7 +66,7 @@ impl<'a, G: Gateway> Pending<'a, G> {
             partitions: ends.keys().map(place).collect(),
             require_stable: true,
         };
-        let committed = ConsumerClient::new(gateway.transport()).committed_offsets(request).await;
+        let committed = gateway.clients().consumer().committed_offsets(request).await;
         let mut partitions: BTreeMap<_, _> =
             ends.into_iter().map(|(index, end)| (index, (Progress::default(), end))).collect();
         for done in answer(gateway, committed)?.offsets {
@@ -191,7 +188,7 @@ impl<'a, G: Gateway> Pending<'a, G> {
         let (group_id, offsets) = (progress_group(self.group), self.positions()?);
         let what = format!("group {group_id}");
         let request = proto::CommitRequest { group_id, member: None, offsets };
-        let committed = ConsumerClient::new(self.gateway.transport()).commit(request).await;
+        let committed = self.gateway.clients().consumer().commit(request).await;
         let partitions = answer(self.gateway, committed)?.partitions;
         check(self.gateway, &what, partitions.into_iter().find_map(|partition| partition.error))
     }
@@ -255,7 +252,7 @@ async fn topics_of<G: Gateway>(
 ) -> Result<(String, BTreeSet<String>, bool), G::Error> {
     let what = format!("group {}", escaped(group, &[]));
     let request = admin::GroupLagRequest { group_ids: vec![group.to_owned()], records_only: true };
-    let lags = admin(gateway).group_lag(request).await;
+    let lags = gateway.clients().admin().group_lag(request).await;
     let mut lag = answer(gateway, lags)?.groups.pop().unwrap_or_default();
     check(gateway, &what, lag.error.take())?;
     let unfit = |why| Err(gateway.error(Fault::Unfit(format!("{what} {why}"))));
@@ -276,7 +273,7 @@ async fn topics_of<G: Gateway>(
 async fn partitions_of<G: Gateway>(gateway: &G, topic: &str) -> Result<Vec<i32>, G::Error> {
     let request =
         admin::DescribeTopicsRequest { names: vec![topic.to_owned()], topic_ids: Vec::new() };
-    let described = admin(gateway).describe_topics(request).await;
+    let described = gateway.clients().admin().describe_topics(request).await;
     let described = answer(gateway, described)?.topics.pop().unwrap_or_default();
     check(gateway, &format!("topic {topic}"), described.error)?;
     Ok(described.partitions.iter().map(|it| it.partition).collect())
@@ -298,14 +295,10 @@ pub(crate) async fn ends<G: Gateway>(
         queries: queries.collect(),
         isolation_level: IsolationLevel::ReadCommitted.into(),
     };
-    let listed = ConsumerClient::new(gateway.transport()).list_offsets(request).await;
+    let listed = gateway.clients().consumer().list_offsets(request).await;
     let end = |it: proto::ListedOffset| {
         check(gateway, &format!("{topic}-{}", it.partition), it.error)?;
         Ok((it.partition, it.offset.unwrap_or(0)))
     };
     answer(gateway, listed)?.offsets.into_iter().map(end).collect()
-}
-
-fn admin<G: Gateway>(gateway: &G) -> AdminClient<G::Transport> {
-    AdminClient::new(gateway.transport()).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }

@@ -186,7 +186,7 @@ async fn store<G: Gateway>(
 
 impl<'a, G: Gateway> Writer<'a, G> {
     async fn begin(gateway: &'a G, progress_group: String) -> Result<Self, G::Error> {
-        let client = ProducerClient::new(gateway.transport());
+        let client = gateway.clients().producer();
         let mut writer =
             Self { gateway, client, progress_group, producer: None, token: Bytes::new() };
         writer.init(BTreeSet::new()).await?;

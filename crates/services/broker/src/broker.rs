@@ -8,7 +8,6 @@
 //! ```
 
 use std::cmp::Ordering;
-use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -316,6 +315,8 @@ impl Broker {
 }
 
 /// How a broker reaches the other nodes that its share-partitions need.
+#[derive(derive_more::Debug)]
+#[debug("Peers")]
 pub(crate) struct Peers {
     pub(crate) coordinators: Arc<dyn CoordinatorPort>,
     pub(crate) brokers: Arc<dyn BrokerPort>,
@@ -325,11 +326,5 @@ pub(crate) struct Peers {
 impl Drop for Peers {
     fn drop(&mut self) {
         self.resuming.abort();
-    }
-}
-
-impl fmt::Debug for Peers {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Peers").finish_non_exhaustive()
     }
 }

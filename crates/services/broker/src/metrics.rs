@@ -13,9 +13,10 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
-use prometheus_client::registry::{Registry, Unit};
+use prometheus_client::registry::Registry;
 use thalweg_metadata_core::Degradation;
 use thalweg_storage::DiskSpace;
+use thalweg_telemetry::Handles as _;
 use thalweg_types::ErrorCode;
 
 use crate::error::AppendError;
@@ -78,186 +79,92 @@ struct Code(ErrorCode);
 impl Metrics {
     /// Creates the metrics and adds them to `registry`.
     pub fn register(registry: &mut Registry) -> Self {
-        let metrics = Self {
-            batches_in: Counter::default(),
-            records_in: Counter::default(),
-            bytes_in: Counter::default(),
-            bytes_out: Counter::default(),
-            fetches: Counter::default(),
-            // 64 us to 8 s: from one flush on a good disk to a producer's timeout.
-            produce_seconds: Histogram::new(exponential_buckets(64e-6, 2.0, 18)),
-            hosted: HostedMetrics::default(),
-            out_of_sync_replicas: Gauge::default(),
-            lingering_replicas: Gauge::default(),
-            log_dir_failed: Gauge::default(),
-            disk_full: Gauge::default(),
-            degraded: Family::default(),
-            damaged_places: Gauge::default(),
-            repaired_ranges: Counter::default(),
-            disk_available_bytes: Gauge::default(),
-            disk_reserve_bytes: Gauge::default(),
-            producers: Gauge::default(),
-            producers_forgotten: Counter::default(),
-            request_ids: Gauge::default(),
-            request_ids_forgotten: Counter::default(),
-            stray_replicas: Gauge::default(),
-            stray_bytes: Gauge::default(),
-            backlog_cache: CacheMetrics::default(),
-            index_cache_bytes: Gauge::default(),
-            tiered_storage: TieringMetrics::default(),
-            maintenance: MaintenanceMetrics::default(),
-            share: ShareMetrics::default(),
-            backups: thalweg_backup::Metrics::default(),
-            topics: TopicMetrics::default(),
-            transactions: TransactionMetrics::new(),
-            refused: Family::default(),
-            unacknowledged: Counter::default(),
-            recompressed_batches: Counter::default(),
-            recompressed_bytes: Counter::default(),
-        };
-        registry
-            .sub_registry_with_prefix("share")
-            .register_collector(Box::new(metrics.share.clone()));
-        registry
-            .sub_registry_with_prefix("archive")
-            .register_collector(Box::new(metrics.tiered_storage.clone()));
-        registry
-            .sub_registry_with_prefix("backup")
-            .register_collector(Box::new(metrics.backups.clone()));
+        let share = registry.sub_registry_with_prefix("share").add_collector();
+        let tiered_storage = registry.sub_registry_with_prefix("archive").add_collector();
+        let backups = registry.sub_registry_with_prefix("backup").add_collector();
         let registry = registry.sub_registry_with_prefix("broker");
-        registry.register("batches_in", "Record batches appended", metrics.batches_in.clone());
-        registry.register("records_in", "Records appended", metrics.records_in.clone());
-        registry.register_with_unit(
-            "in",
-            "Bytes of record batches appended, as sent by producers",
-            Unit::Bytes,
-            metrics.bytes_in.clone(),
-        );
-        registry.register_with_unit(
-            "out",
-            "Bytes of record batches returned to consumers",
-            Unit::Bytes,
-            metrics.bytes_out.clone(),
-        );
-        registry.register(
-            "producers",
-            "Producers that the replicas remember",
-            metrics.producers.clone(),
-        );
-        registry.register(
-            "producers_forgotten",
-            "Producers forgotten early for lack of memory",
-            metrics.producers_forgotten.clone(),
-        );
-        registry.register(
-            "request_ids",
-            "Request ids that the replicas remember",
-            metrics.request_ids.clone(),
-        );
-        registry.register(
-            "request_ids_forgotten",
-            "Request ids forgotten within their grace for lack of memory",
-            metrics.request_ids_forgotten.clone(),
-        );
-        registry.register("fetches", "Fetch requests served", metrics.fetches.clone());
-        registry.register_with_unit(
-            "produce",
-            "Time from a batch's append to its acknowledgement",
-            Unit::Seconds,
-            metrics.produce_seconds.clone(),
-        );
-        registry.register_collector(Box::new(metrics.hosted.clone()));
-        registry.register(
-            "out_of_sync_replicas",
-            "Out-of-sync replicas of the partitions led by this broker",
-            metrics.out_of_sync_replicas.clone(),
-        );
-        registry.register(
-            "lingering_replicas",
-            "Replicas of the partitions led by this broker that have been out of sync for more \
-             than 15 seconds although their broker is live; the reason is logged",
-            metrics.lingering_replicas.clone(),
-        );
-        registry.register(
-            "log_dir_failed",
-            "1 if a write or flush has failed; no more writes are acknowledged",
-            metrics.log_dir_failed.clone(),
-        );
-        registry.register(
-            "degraded",
-            "1 for the cause for which the controller has relieved this broker of its partitions",
-            metrics.degraded.clone(),
-        );
-        registry.register(
-            "damaged_places",
-            "Damaged positions in segments, found by reads or the scrubber and not served",
-            metrics.damaged_places.clone(),
-        );
-        registry.register(
-            "repaired_ranges",
-            "Damaged ranges of segments that were repaired",
-            metrics.repaired_ranges.clone(),
-        );
-        registry.register(
-            "disk_full",
-            "1 while free disk space is below the reserve; records and new topics are rejected",
-            metrics.disk_full.clone(),
-        );
-        registry.register_with_unit(
-            "disk_available",
-            "Free space on the log directory's file system",
-            Unit::Bytes,
-            metrics.disk_available_bytes.clone(),
-        );
-        registry.register_with_unit(
-            "disk_reserve",
-            "Space kept in reserve on the log directory's file system",
-            Unit::Bytes,
-            metrics.disk_reserve_bytes.clone(),
-        );
-        registry.register(
-            "stray_replicas",
-            "Logs that were moved aside and are still on the disk",
-            metrics.stray_replicas.clone(),
-        );
-        registry.register_with_unit(
-            "stray",
-            "Size of the logs that were moved aside",
-            Unit::Bytes,
-            metrics.stray_bytes.clone(),
-        );
-        metrics.backlog_cache.register(registry);
-        registry.register_with_unit(
-            "index_cache",
-            "Offset indexes that readers have loaded",
-            Unit::Bytes,
-            metrics.index_cache_bytes.clone(),
-        );
-        registry.register(
-            "refused_batches",
-            "Batches rejected without being appended, by error code",
-            metrics.refused.clone(),
-        );
-        registry.register(
-            "unacknowledged_batches",
-            "Batches appended but not acknowledged in time",
-            metrics.unacknowledged.clone(),
-        );
-        registry.register(
-            "recompressed_batches",
-            "Batches recompressed because the topic's compression.type differs from the producer's",
-            metrics.recompressed_batches.clone(),
-        );
-        registry.register_with_unit(
-            "recompressed",
-            "Uncompressed bytes of recompressed batches",
-            Unit::Bytes,
-            metrics.recompressed_bytes.clone(),
-        );
-        registry.register_collector(Box::new(metrics.maintenance.clone()));
-        registry.register_collector(Box::new(metrics.topics.clone()));
-        metrics.transactions.register(registry);
-        metrics
+        // 64 us to 8 s: from one flush on a good disk to a producer's timeout.
+        let produce_seconds = Histogram::new(exponential_buckets(64e-6, 2.0, 18));
+        Self {
+            batches_in: registry.add("batches_in", "Record batches appended"),
+            records_in: registry.add("records_in", "Records appended"),
+            bytes_in: registry
+                .add("in_bytes", "Bytes of record batches appended, as sent by producers"),
+            bytes_out: registry.add("out_bytes", "Bytes of record batches returned to consumers"),
+            producers: registry.add("producers", "Producers that the replicas remember"),
+            producers_forgotten: registry
+                .add("producers_forgotten", "Producers forgotten early for lack of memory"),
+            request_ids: registry.add("request_ids", "Request ids that the replicas remember"),
+            request_ids_forgotten: registry.add(
+                "request_ids_forgotten",
+                "Request ids forgotten within their grace for lack of memory",
+            ),
+            fetches: registry.add("fetches", "Fetch requests served"),
+            produce_seconds: registry.add_as(
+                "produce_seconds",
+                "Time from a batch's append to its acknowledgement",
+                produce_seconds,
+            ),
+            out_of_sync_replicas: registry.add(
+                "out_of_sync_replicas",
+                "Out-of-sync replicas of the partitions led by this broker",
+            ),
+            lingering_replicas: registry.add(
+                "lingering_replicas",
+                "Replicas of the partitions led by this broker that have been out of sync for \
+                 more than 15 seconds although their broker is live; the reason is logged",
+            ),
+            log_dir_failed: registry.add(
+                "log_dir_failed",
+                "1 if a write or flush has failed; no more writes are acknowledged",
+            ),
+            degraded: registry.add(
+                "degraded",
+                "1 for the cause for which the controller has relieved this broker of its \
+                 partitions",
+            ),
+            damaged_places: registry.add(
+                "damaged_places",
+                "Damaged positions in segments, found by reads or the scrubber and not served",
+            ),
+            repaired_ranges: registry
+                .add("repaired_ranges", "Damaged ranges of segments that were repaired"),
+            disk_full: registry.add(
+                "disk_full",
+                "1 while free disk space is below the reserve; records and new topics are \
+                 rejected",
+            ),
+            disk_available_bytes: registry
+                .add("disk_available_bytes", "Free space on the log directory's file system"),
+            disk_reserve_bytes: registry.add(
+                "disk_reserve_bytes",
+                "Space kept in reserve on the log directory's file system",
+            ),
+            stray_replicas: registry
+                .add("stray_replicas", "Logs that were moved aside and are still on the disk"),
+            stray_bytes: registry.add("stray_bytes", "Size of the logs that were moved aside"),
+            index_cache_bytes: registry
+                .add("index_cache_bytes", "Offset indexes that readers have loaded"),
+            refused: registry
+                .add("refused_batches", "Batches rejected without being appended, by error code"),
+            unacknowledged: registry
+                .add("unacknowledged_batches", "Batches appended but not acknowledged in time"),
+            recompressed_batches: registry.add(
+                "recompressed_batches",
+                "Batches recompressed because the topic's compression.type differs from the \
+                 producer's",
+            ),
+            recompressed_bytes: registry
+                .add("recompressed_bytes", "Uncompressed bytes of recompressed batches"),
+            hosted: registry.add_collector(),
+            maintenance: registry.add_collector(),
+            topics: registry.add_collector(),
+            backlog_cache: CacheMetrics::register(registry),
+            transactions: TransactionMetrics::register(registry),
+            share,
+            tiered_storage,
+            backups,
+        }
     }
 
     /// Counts a batch of `bytes`, as its producer sent it, that was appended or refused.

@@ -3,7 +3,6 @@
 //! A producer registers a schema and sends at once, so an id may be newer than this broker's copy of the registry. The batch then waits
 //! briefly for the copy to catch up, and its partition's later batches wait behind it.
 
-use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use thalweg_controller_client::ControllerClient;
@@ -27,7 +26,8 @@ use crate::partition::Partition;
 use crate::record_errors;
 
 /// The registry is followed only from the first checked batch on.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("Schemas")]
 pub(crate) struct Schemas {
     connected: OnceLock<(Arc<RegistryFeed>, Handle)>,
     following: OnceLock<AbortHandle>,
@@ -195,11 +195,5 @@ impl Subjects<'_> {
 impl Drop for Schemas {
     fn drop(&mut self) {
         self.stop();
-    }
-}
-
-impl fmt::Debug for Schemas {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.debug_struct("Schemas").finish_non_exhaustive()
     }
 }

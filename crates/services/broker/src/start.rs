@@ -153,6 +153,7 @@ impl Broker {
         if image.node(registered.node_id).is_none_or(|it| it.incarnation != options.incarnation) {
             return Err(StartError::NotInMetadata);
         }
+        registered.check_floor(&feed).await.map_err(StartError::Refused)?;
         let is_sidelined = image.descent(meta.node_id, copy.seen()) == Descent::Sidelined;
         let (reconciler, strays) =
             without_strays(reconciler, copy, image, is_sidelined, metrics.clone(), clock.now())

@@ -59,7 +59,9 @@ impl Timekeeper {
     }
 
     pub(crate) fn note(&self, owner: ClockOwner, clock_ms: Option<i64>) {
-        self.clocks.lock().note(owner, clock_ms.map(Timestamp), self.clock.moment());
+        if let Some(ms) = clock_ms {
+            self.clocks.lock().note(owner, Timestamp(ms), self.clock.moment());
+        }
     }
 
     pub(crate) fn note_filling_disk(&self) {

@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::collections::HashMap;
-use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -16,6 +15,8 @@ use crate::coordinator::Coordinator;
 const KNOWN_HOSTS_MAX: usize = 4_096;
 
 /// A [`Coordinator`] as the Kafka listener sees it.
+#[derive(derive_more::Debug)]
+#[debug("KafkaBackend")]
 pub struct KafkaBackend {
     coordinator: Arc<Coordinator>,
     apis: ApiTable,
@@ -24,12 +25,6 @@ pub struct KafkaBackend {
 impl KafkaBackend {
     pub fn new(coordinator: Arc<Coordinator>) -> Self {
         Self { coordinator, apis: ApiTable::of(ApiKey::ALL) }
-    }
-}
-
-impl fmt::Debug for KafkaBackend {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("KafkaBackend").finish_non_exhaustive()
     }
 }
 

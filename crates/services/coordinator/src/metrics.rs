@@ -13,6 +13,8 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use crate::coordinator::Coordinator;
 
 /// Reports a coordinator's metrics for as long as the coordinator exists.
+#[derive(derive_more::Debug)]
+#[debug("Metrics")]
 pub struct Metrics(Weak<Coordinator>);
 
 /// A name without its prefix, a description, and the value.
@@ -21,12 +23,6 @@ type Figure = (&'static str, &'static str, u64);
 impl Metrics {
     pub fn new(coordinator: &Arc<Coordinator>) -> Self {
         Self(Arc::downgrade(coordinator))
-    }
-}
-
-impl fmt::Debug for Metrics {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Metrics").finish()
     }
 }
 

@@ -75,6 +75,8 @@ pub struct KafkaParts {
 }
 
 /// A gateway as the Kafka listener sees it.
+#[derive(derive_more::Debug)]
+#[debug("KafkaBackend {{ options: {options:?}, .. }}")]
 pub struct KafkaBackend {
     parts: KafkaParts,
     options: KafkaOptions,
@@ -116,12 +118,6 @@ impl KafkaBackend {
             self.last_node_id.store(registered.node_id.0, Ordering::Relaxed);
         }
         NodeId(self.last_node_id.load(Ordering::Relaxed))
-    }
-}
-
-impl std::fmt::Debug for KafkaBackend {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("KafkaBackend").field("options", &self.options).finish_non_exhaustive()
     }
 }
 

@@ -13,9 +13,8 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
-use prometheus_client::registry::Unit;
 use thalweg_rpc::{CallObserver, UNKNOWN_METHOD};
-use thalweg_telemetry::Registry;
+use thalweg_telemetry::{Handles as _, Registry};
 use tonic::Code;
 
 use crate::rights::is_guarded_method;
@@ -56,75 +55,34 @@ pub struct Metrics {
 impl Metrics {
     /// Makes the handles and names them in `registry`.
     pub fn register(registry: &Registry) -> Self {
-        let metrics = Self::default();
         registry.register(|registry| {
+            let mirrors = MirrorMetrics::register(registry);
             let registry = registry.sub_registry_with_prefix("gateway");
-            registry.register(
-                "calls_in_flight",
-                "gRPC calls and streams being served",
-                metrics.calls_in_flight.clone(),
-            );
-            registry.register(
-                "calls",
-                "gRPC calls and streams that ended, by method and gRPC code",
-                metrics.calls.clone(),
-            );
-            registry.register_with_unit(
-                "call_duration",
-                "Duration of a gRPC call or stream, by method",
-                Unit::Seconds,
-                metrics.call_seconds.clone(),
-            );
-            registry.register(
-                "produced_records",
-                "Records sent to brokers",
-                metrics.produced_records.clone(),
-            );
-            registry.register_with_unit(
-                "produced",
-                "Batches sent to brokers",
-                Unit::Bytes,
-                metrics.produced_bytes.clone(),
-            );
-            registry.register_with_unit(
-                "fetched",
-                "Batches received from brokers for consumers",
-                Unit::Bytes,
-                metrics.fetched_bytes.clone(),
-            );
-            registry.register_with_unit(
-                "searched",
-                "Batches received from brokers for searches",
-                Unit::Bytes,
-                metrics.searched_bytes.clone(),
-            );
-            metrics.lag.register(registry);
-            registry.register_collector(Box::new(metrics.memory.clone()));
-        });
-        registry.register(|registry| metrics.mirrors.register(registry));
-        metrics
-    }
-}
-
-impl Default for Metrics {
-    /// Handles that no registry shows.
-    fn default() -> Self {
-        Self {
-            calls_in_flight: Gauge::default(),
-            calls: Family::default(),
             // From half a millisecond to 16 seconds, each bucket twice the one before.
-            call_seconds: Family::new_with_constructor(|| {
-                Histogram::new(exponential_buckets(0.0005, 2.0, 16))
-            }),
-            successes: RwLock::default(),
-            produced_records: Counter::default(),
-            produced_bytes: Counter::default(),
-            fetched_bytes: Counter::default(),
-            searched_bytes: Counter::default(),
-            lag: LagMetrics::default(),
-            memory: MemoryMetrics::default(),
-            mirrors: MirrorMetrics::default(),
-        }
+            let buckets: fn() -> Histogram =
+                || Histogram::new(exponential_buckets(0.0005, 2.0, 16));
+            Self {
+                calls_in_flight: registry
+                    .add("calls_in_flight", "gRPC calls and streams being served"),
+                calls: registry
+                    .add("calls", "gRPC calls and streams that ended, by method and gRPC code"),
+                call_seconds: registry.add_as(
+                    "call_duration_seconds",
+                    "Duration of a gRPC call or stream, by method",
+                    Family::new_with_constructor(buckets),
+                ),
+                produced_records: registry.add("produced_records", "Records sent to brokers"),
+                produced_bytes: registry.add("produced_bytes", "Batches sent to brokers"),
+                fetched_bytes: registry
+                    .add("fetched_bytes", "Batches received from brokers for consumers"),
+                searched_bytes: registry
+                    .add("searched_bytes", "Batches received from brokers for searches"),
+                successes: RwLock::default(),
+                lag: LagMetrics::register(registry),
+                memory: registry.add_collector(),
+                mirrors,
+            }
+        })
     }
 }
 
@@ -186,7 +144,7 @@ mod tests {
 
     #[test]
     fn refused_calls_of_invented_methods_share_one_series() {
-        let metrics = Metrics::default();
+        let metrics = Metrics::register(&Registry::new());
         let produce = "/thalweg.producer.v1.Producer/Produce";
         for path in [produce, "/wp-login.php", "/thalweg.producer.v1.Producer/Invented"] {
             metrics.finished(path, Code::Unauthenticated, Duration::ZERO);

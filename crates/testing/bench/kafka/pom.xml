@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Names the Apache Kafka that is measured beside us; scripts/install-kafka has Maven fetch it. -->
+<!-- Names the Apache Kafka that is measured beside us; scripts/dev/install-kafka has Maven fetch it. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>thalweg</groupId>

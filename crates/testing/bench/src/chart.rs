@@ -6,7 +6,7 @@ mod svg;
 mod tests;
 
 use std::path::{Path, PathBuf};
-use std::{fmt, fs, io};
+use std::{fs, io};
 
 /// The sections, and the results that get a bar: the load and the figure as the tables name them, then the bar's label.
 #[rustfmt::skip]
@@ -50,12 +50,15 @@ const SHOWN: [(&str, &[[&str; 3]]); 5] = [
 /// Kafka's own score. A score is in hundredths of Kafka's result, and higher is better.
 const KAFKA_SCORE: u32 = 100;
 
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
 pub(crate) enum ChartError {
+    #[display("{}: {_1}", _0.display())]
     File(PathBuf, io::Error),
     /// A line of the page, counted from 1, and what is wrong with it.
+    #[display("line {_0}: {_1}")]
     Row(usize, &'static str),
     /// The load and the figure of a bar.
+    #[display("no table has {_1:?} for {_0:?}")]
     Missing(&'static str, &'static str),
 }
 
@@ -96,16 +99,6 @@ fn draw(page: &str) -> Result<String, ChartError> {
             "the best and the worst result need a bar; add this one to SHOWN in chart.rs",
         )),
         None => Ok(svg::Chart(&sections).to_string()),
-    }
-}
-
-impl fmt::Display for ChartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File(path, error) => write!(f, "{}: {error}", path.display()),
-            Self::Row(line, problem) => write!(f, "line {line}: {problem}"),
-            Self::Missing(load, figure) => write!(f, "no table has {figure:?} for {load:?}"),
-        }
     }
 }
 

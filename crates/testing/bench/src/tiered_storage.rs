@@ -97,7 +97,8 @@ pub(crate) fn run(TieredStorage { rounds, moves }: &TieredStorage) -> Result<(),
 }
 
 fn start_bucket(folder: &Path) -> Result<S3, Error> {
-    let missing = || Error::Failed("the S3 server".into(), "run scripts/install-seaweedfs".into());
+    let missing =
+        || Error::Failed("the S3 server".into(), "run scripts/dev/install-seaweedfs".into());
     // The server and the threads of its proxy inherit the priority.
     let start = || setpriority_process(None, LOWEST_PRIORITY).map(|()| S3::start_in(folder));
     let started = thread::scope(|scope| scope.spawn(start).join().expect("SeaweedFS starts"));

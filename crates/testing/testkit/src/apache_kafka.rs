@@ -36,7 +36,7 @@ pub struct ApacheKafka {
     _ports: [TcpSocket; 3],
 }
 
-/// The old releases run with ZooKeeper, and need `scripts/install-kafka --old`.
+/// The old releases run with ZooKeeper, and need `scripts/dev/install-kafka --old`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KafkaRelease {
     V2_8,

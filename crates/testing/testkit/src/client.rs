@@ -1,4 +1,4 @@
-//! Other people's Kafka clients, behind the command-line programs that `scripts/install-test-clients` builds.
+//! Other people's Kafka clients, behind the command-line programs that `scripts/dev/install-test-clients` builds.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -57,7 +57,7 @@ impl Client {
             return Some(Self { library });
         }
         let flag = if Library::OLD.contains(&library) { " --old" } else { "" };
-        skip(test, &format!("no {library:?} client: run scripts/install-test-clients{flag}"));
+        skip(test, &format!("no {library:?} client: run scripts/dev/install-test-clients{flag}"));
         None
     }
 
@@ -199,7 +199,7 @@ fn system_tool(name: &str, test: &str) -> Option<Command> {
     let Some(program) =
         std::env::split_paths(&path).map(|folder| folder.join(name)).find(|file| file.exists())
     else {
-        skip(test, &format!("no {name}: run scripts/install-test-clients"));
+        skip(test, &format!("no {name}: run scripts/dev/install-test-clients"));
         return None;
     };
     Some(Command::new(program))
@@ -210,7 +210,7 @@ pub fn browser(script: &str, test: &str) -> Option<Command> {
     let environment = clients_directory().join("browser");
     let axe = clients_directory().join("axe/node_modules/axe-core/axe.min.js");
     if !environment.join(".installed").exists() || !axe.exists() {
-        skip(test, "no browser: run scripts/install-test-clients");
+        skip(test, "no browser: run scripts/dev/install-test-clients");
         return None;
     }
     let mut command = Command::new(environment.join("bin/python"));
@@ -231,7 +231,7 @@ pub fn sample_program(language: &str, name: &str, test: &str) -> Option<Command>
         return Some(command);
     }
     if !built.join(".built").exists() {
-        skip(test, &format!("no samples in {language}: run scripts/install-test-clients"));
+        skip(test, &format!("no samples in {language}: run scripts/dev/install-test-clients"));
         return None;
     }
     let mut node = Command::new("node");
@@ -257,7 +257,7 @@ pub fn syslog_ng(test: &str) -> Option<Command> {
 fn tool(name: &str, test: &str) -> Option<Command> {
     let program = clients_directory().join(name);
     if !program.exists() {
-        skip(test, &format!("no {name}: run scripts/install-test-clients"));
+        skip(test, &format!("no {name}: run scripts/dev/install-test-clients"));
         return None;
     }
     Some(Command::new(program))

@@ -41,7 +41,7 @@ pub use compose::{application, compose};
 pub use failover::failover;
 pub use figures::{Figures, figures};
 pub use kubernetes::{kubernetes, kubernetes_figures, kubernetes_racks};
-pub use last_release::last_release;
+pub use last_release::{last_release, older_release};
 pub use lost_files::lost_files;
 pub use mirror::mirror;
 pub use misfortunes::misfortunes;

@@ -21,7 +21,7 @@ impl Grpcurl {
         if clients_directory().join("grpcurl").exists() {
             return Some(Self { server });
         }
-        skip(test, "no grpcurl: run scripts/install-test-clients");
+        skip(test, "no grpcurl: run scripts/dev/install-test-clients");
         None
     }
 

@@ -1,4 +1,4 @@
-//! Apache Kafka's own tools, from the jars that `scripts/install-kafka` fetches.
+//! Apache Kafka's own tools, from the jars that `scripts/dev/install-kafka` fetches.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -34,7 +34,7 @@ impl KafkaTools {
         if jars.join(".installed").exists() {
             return Some(Self { jars });
         }
-        skip(test, "no Apache Kafka: run scripts/install-kafka --old");
+        skip(test, "no Apache Kafka: run scripts/dev/install-kafka --old");
         None
     }
 

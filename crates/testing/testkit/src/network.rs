@@ -28,13 +28,18 @@ use tokio::time::Instant;
 pub use proxy::Proxy;
 
 /// Who can be kept from whom.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub enum Party {
+    #[display("controller-{_0}")]
     Controller(usize),
+    #[display("broker-{_0}")]
     Broker(usize),
+    #[display("coordinator-{_0}")]
     Coordinator(usize),
+    #[display("gateway-{_0}")]
     Gateway(usize),
     /// Everybody who is no process of the cluster.
+    #[display("clients")]
     Clients,
 }
 
@@ -209,18 +214,6 @@ impl Drop for Shared {
 impl fmt::Debug for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Network").field("faults", &*self.0.faults.lock()).finish_non_exhaustive()
-    }
-}
-
-impl fmt::Display for Party {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Controller(number) => write!(f, "controller-{number}"),
-            Self::Broker(number) => write!(f, "broker-{number}"),
-            Self::Coordinator(number) => write!(f, "coordinator-{number}"),
-            Self::Gateway(number) => write!(f, "gateway-{number}"),
-            Self::Clients => f.write_str("clients"),
-        }
     }
 }
 

@@ -25,6 +25,8 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 type OnAddress = dyn Fn(&str, SocketAddr) + Send + Sync;
 
 /// A process that may run. Each of its lives is [`Watched`], and is judged when it ends or when this is dropped.
+#[derive(derive_more::Debug)]
+#[debug("Node {{ name: {name:?}, .. }}")]
 pub(crate) struct Node {
     /// For messages, and for the names of its log files.
     name: String,
@@ -249,12 +251,6 @@ impl Told {
         }
         self.state.lock().ended = true;
         self.changed.notify_all();
-    }
-}
-
-impl std::fmt::Debug for Node {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Node").field("name", &self.name).finish_non_exhaustive()
     }
 }
 

@@ -71,7 +71,7 @@ impl S3 {
         let program = clients_directory().join("seaweedfs/bin/weed");
         if !program.exists() {
             let thread = std::thread::current();
-            skip(thread.name().unwrap_or("S3"), "no SeaweedFS: run scripts/install-seaweedfs");
+            skip(thread.name().unwrap_or("S3"), "no SeaweedFS: run scripts/dev/install-seaweedfs");
             return None;
         }
         let directory = TempDir::new_in(folder).expect("a temporary directory");

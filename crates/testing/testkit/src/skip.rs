@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 
-/// Records that the running test, or a part of it, cannot run. `scripts/test` then counts the test as skipped and not as passed.
+/// Records that the running test, or a part of it, cannot run. `scripts/dev/test` then counts the test as skipped and not as passed.
 ///
 /// # Panics
 /// With `CI=true` nothing may be skipped, so this fails the test.

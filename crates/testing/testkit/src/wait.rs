@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use crate::node::PATIENCE;
 
-/// Fails the test in the only way that lets `scripts/test` repeat it. The runner lists the first line of `what`.
+/// Fails the test in the only way that lets `scripts/dev/test` repeat it. The runner lists the first line of `what`.
 ///
 /// # Panics
 /// Always.
 #[track_caller]
 pub fn too_slow(what: impl Display) -> ! {
-    // `xtask/src/test/outcome.rs` and `scripts/test-containers` look for these words.
+    // `xtask/src/test/outcome.rs` and `scripts/dev/test-containers` look for these words.
     panic!("the machine may be too slow: {what}")
 }
 

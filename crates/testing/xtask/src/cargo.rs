@@ -1,4 +1,4 @@
-//! Calling Cargo so that it reuses what `scripts/build-all` has compiled.
+//! Calling Cargo so that it reuses what `scripts/dev/build-all` has compiled.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};

@@ -6,19 +6,22 @@ use std::fmt;
 pub const CLUSTER_RESOURCE_NAME: &str = "kafka-cluster";
 
 /// The kind of resource that an ACL protects.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 #[repr(i8)]
 pub enum ResourceType {
     Topic = 2,
     Group = 3,
     Cluster = 4,
+    #[display("transactional id")]
     TransactionalId = 5,
+    #[display("delegation token")]
     DelegationToken = 6,
     User = 7,
 }
 
 /// The operation that an ACL allows or denies. Only ACLs name [`Operation::All`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 #[repr(i8)]
 pub enum Operation {
     All = 2,
@@ -104,25 +107,6 @@ impl Operation {
 
     pub const fn on_cluster(self) -> Right<'static> {
         Right { operation: self, resource: ResourceType::Cluster, name: CLUSTER_RESOURCE_NAME }
-    }
-}
-
-impl fmt::Display for ResourceType {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(match self {
-            Self::Topic => "topic",
-            Self::Group => "group",
-            Self::Cluster => "cluster",
-            Self::TransactionalId => "transactional id",
-            Self::DelegationToken => "delegation token",
-            Self::User => "user",
-        })
-    }
-}
-
-impl fmt::Display for Operation {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(self, formatter)
     }
 }
 

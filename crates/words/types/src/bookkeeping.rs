@@ -1,18 +1,22 @@
 //! The groups in whose offsets Thalweg keeps records of its own. They have no members, and are no user's groups.
 
-use std::fmt;
-
 /// The group at a mirror's source whose offsets mark the partitions that have returned while the other cluster was down (N8).
 pub const RETURN_GROUP: &str = "thalweg-mirror-returned";
 
 const DEAD_LETTERS_SUFFIX: &str = ".dead-letters";
 
 /// What a group's name is reserved for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub enum Bookkeeping<'a> {
     /// Which of a queue's dead letters were sent back or discarded (ADR 44).
+    #[display(
+        "it records which of its queue's dead letters were sent back or discarded; use `thalweg dlq`"
+    )]
     DeadLetters { queue: &'a str },
     /// See [`RETURN_GROUP`].
+    #[display(
+        "it records which topics a mirror has given back to this cluster; use `thalweg mirror`"
+    )]
     MirrorReturns,
 }
 
@@ -29,17 +33,4 @@ impl<'a> Bookkeeping<'a> {
 /// The group of [`Bookkeeping::DeadLetters`]. It is also the transactional id of a redrive.
 pub fn progress_group(queue: &str) -> String {
     format!("{queue}{DEAD_LETTERS_SUFFIX}")
-}
-
-impl fmt::Display for Bookkeeping<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::DeadLetters { .. } => {
-                "it records which of its queue's dead letters were sent back or discarded; use `thalweg dlq`"
-            }
-            Self::MirrorReturns => {
-                "it records which topics a mirror has given back to this cluster; use `thalweg mirror`"
-            }
-        })
-    }
 }

@@ -1,7 +1,5 @@
 //! What a coordinator is looked up by, and the internal topics that store it.
 
-use std::fmt;
-
 /// Stores groups and their offsets.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
@@ -9,9 +7,11 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 /// The id of a group or of a transactional producer. Displays as `group "name"` or `transactional id "name"`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub enum CoordinatorKey<'a> {
+    #[display("group {_0:?}")]
     Group(&'a str),
+    #[display("transactional id {_0:?}")]
     Transaction(&'a str),
 }
 
@@ -27,15 +27,6 @@ impl<'a> CoordinatorKey<'a> {
         match self {
             Self::Group(_) => OFFSETS_TOPIC,
             Self::Transaction(_) => TRANSACTIONS_TOPIC,
-        }
-    }
-}
-
-impl fmt::Display for CoordinatorKey<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Group(id) => write!(f, "group {id:?}"),
-            Self::Transaction(id) => write!(f, "transactional id {id:?}"),
         }
     }
 }

@@ -7,8 +7,9 @@ use std::ops::RangeInclusive;
 pub const SCRAM_ITERATIONS: RangeInclusive<u32> = 4096..=16_384;
 
 /// The hash of a SCRAM credential, with Kafka's number (KIP-554).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 #[repr(i8)]
+#[display("{}", self.name())]
 pub enum ScramMechanism {
     Sha256 = 1,
     Sha512 = 2,
@@ -48,12 +49,6 @@ impl ScramMechanism {
             Self::Sha256 => 32,
             Self::Sha512 => 64,
         }
-    }
-}
-
-impl fmt::Display for ScramMechanism {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.name())
     }
 }
 

@@ -7,18 +7,12 @@ use crate::uuid::{ParseUuidError, Uuid};
 
 /// A node of any role. Brokers, coordinators and gateways share one id space, because Kafka clients need every node they talk to in
 /// one list. Allocated by the controller from a committed log index, so an id is never given out twice.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub struct NodeId(pub i32);
 
 impl NodeId {
     /// "No node" on the Kafka wire.
     pub const NONE: Self = Self(-1);
-}
-
-impl fmt::Display for NodeId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
 }
 
 /// A named 128-bit identity that displays and parses as its [`Uuid`].

@@ -1,10 +1,10 @@
 //! Positions in logs.
 
-use std::fmt;
-
 /// Position of a record in a partition log; as an end, the position the next record will get. Starts at 0, dense, never reused
 /// below the high watermark.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, derive_more::Display,
+)]
 pub struct Offset(pub i64);
 
 impl Offset {
@@ -26,22 +26,12 @@ impl Offset {
     }
 }
 
-impl fmt::Display for Offset {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
 /// Position of an entry in the metadata log. Starts at 1; 0 is before the first entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, derive_more::Display,
+)]
 pub struct LogIndex(pub u64);
 
 impl LogIndex {
     pub const ZERO: Self = Self(0);
-}
-
-impl fmt::Display for LogIndex {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
 }

@@ -1,9 +1,7 @@
 //! Identity and order of an idempotent producer (KIP-98).
 
-use std::fmt;
-
 /// A producer's identity, given out by the controller in blocks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub struct ProducerId(pub i64);
 
 impl ProducerId {
@@ -11,28 +9,16 @@ impl ProducerId {
     pub const NONE: Self = Self(-1);
 }
 
-impl fmt::Display for ProducerId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
 /// Raised when a producer id is initialised again or fenced.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub struct ProducerEpoch(pub i16);
 
 impl ProducerEpoch {
     pub const NONE: Self = Self(-1);
 }
 
-impl fmt::Display for ProducerEpoch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
 /// Number of a producer's record within one partition: 0 to `i32::MAX`, then 0 again. Not ordered, because it wraps.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, derive_more::Display)]
 pub struct Sequence(pub i32);
 
 impl Sequence {
@@ -51,12 +37,6 @@ impl Sequence {
     #[must_use]
     pub fn next(self) -> Self {
         self.advanced_by(1)
-    }
-}
-
-impl fmt::Display for Sequence {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }
 

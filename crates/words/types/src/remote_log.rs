@@ -8,7 +8,8 @@ use crate::{ClusterId, LeaderEpoch, Offset, Timestamp};
 /// The name of an object within its partition's folder. No name is used twice (O2).
 ///
 /// A leader numbers the objects of its epoch, so names sort by age. The random part keeps those of a cloned cluster apart.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{:010}-{number:012}-{random:016x}", self.epoch.0)]
 pub struct ObjectName {
     pub epoch: LeaderEpoch,
     pub number: u64,
@@ -50,7 +51,8 @@ pub struct RemoteLog {
 }
 
 /// The name of a backup. The controllers give out the numbers, and the random part reveals a clone (O7).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{number:012}-{random:016x}")]
 pub struct BackupName {
     pub number: u64,
     pub random: u64,
@@ -113,18 +115,6 @@ impl RemoteLog {
     /// Where the next upload begins.
     pub fn next_offset(&self) -> Offset {
         self.start.max(self.end)
-    }
-}
-
-impl fmt::Display for ObjectName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:010}-{:012}-{:016x}", self.epoch.0, self.number, self.random)
-    }
-}
-
-impl fmt::Display for BackupName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:012}-{:016x}", self.number, self.random)
     }
 }
 

@@ -1,9 +1,9 @@
 //! Wall-clock time for records, and monotonic time for timeouts and deadlines.
 
-use std::fmt;
-
 /// Milliseconds since the Unix epoch. Whether one is old enough to delete is decided by [`AgreedTime`](crate::AgreedTime).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, derive_more::Display,
+)]
 pub struct Timestamp(pub i64);
 
 impl Timestamp {
@@ -25,12 +25,6 @@ impl Timestamp {
     /// Whether two clocks that show these times disagree.
     pub fn is_far_from(self, other: Self) -> bool {
         self.0.abs_diff(other.0) > crate::CLOCK_SKEW_MS_MAX
-    }
-}
-
-impl fmt::Display for Timestamp {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }
 

@@ -19,7 +19,7 @@ uuid_identity! {
 }
 
 /// A valid topic name: 1 to 249 characters out of `a-z A-Z 0-9 . _ -`, neither `.` nor `..`. Cheap to clone.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub struct TopicName(Arc<str>);
 
 /// The name breaks one of Kafka's rules for topic names; the text says which.
@@ -68,12 +68,6 @@ impl TopicName {
     }
 }
 
-impl fmt::Display for TopicName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
 impl fmt::Debug for TopicName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&*self.0, f)
@@ -95,39 +89,23 @@ impl std::borrow::Borrow<str> for TopicName {
 }
 
 /// Number of a partition within its topic, from 0.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub struct PartitionIndex(pub i32);
 
-impl fmt::Display for PartitionIndex {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
 /// A partition by name: what people, folders and old protocol versions use. Displays as `name-0`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{topic}-{partition}")]
 pub struct TopicPartition {
     pub topic: TopicName,
     pub partition: PartitionIndex,
 }
 
-impl fmt::Display for TopicPartition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.topic, self.partition)
-    }
-}
-
 /// A partition by identity: what logs, journals and rules use.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{topic_id}-{partition}")]
 pub struct TopicIdPartition {
     pub topic_id: TopicId,
     pub partition: PartitionIndex,
-}
-
-impl fmt::Display for TopicIdPartition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.topic_id, self.partition)
-    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,5 @@
 //! Transactions (KIP-98, KIP-890): their ids, their markers, and the aborted ranges that readers must skip.
 
-use std::fmt;
-
 use crate::name::name_identity;
 use crate::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId};
 
@@ -23,7 +21,8 @@ pub enum TransactionProtocol {
 }
 
 /// How a transaction ends.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 pub enum TransactionResult {
     Abort,
     Commit,
@@ -50,13 +49,4 @@ pub struct AbortedRange {
     pub first_offset: Offset,
     /// Of its abort marker.
     pub last_offset: Offset,
-}
-
-impl fmt::Display for TransactionResult {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Abort => "abort",
-            Self::Commit => "commit",
-        })
-    }
 }

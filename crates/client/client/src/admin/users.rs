@@ -1,7 +1,6 @@
 //! The SCRAM credentials of users (KIP-554). A password is salted here, and never sent.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::num::NonZeroU32;
 
 use bytes::Bytes;
@@ -25,7 +24,8 @@ use crate::{Error, ErrorKind, Operation};
 const SALT_BYTES: usize = 32;
 
 /// A user's password for one mechanism, already salted.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("NewCredential {{ user: {user:?}, mechanism: {mechanism:?}, .. }}")]
 pub struct NewCredential {
     user: String,
     mechanism: ScramMechanism,
@@ -71,15 +71,6 @@ impl NewCredential {
             salt: Bytes::copy_from_slice(&self.salt),
             salted_password: Bytes::copy_from_slice(&self.salted),
         }
-    }
-}
-
-impl fmt::Debug for NewCredential {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NewCredential")
-            .field("user", &self.user)
-            .field("mechanism", &self.mechanism)
-            .finish_non_exhaustive()
     }
 }
 

@@ -1,6 +1,5 @@
 //! JSON, through serde.
 
-use std::fmt;
 use std::marker::PhantomData;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -13,6 +12,8 @@ use super::{Codec, CodecError};
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// One JSON document in UTF-8, without white space. Needs the feature `json`.
+#[derive(derive_more::Debug)]
+#[debug("Json")]
 pub struct Json<T>(PhantomData<fn() -> T>);
 
 impl<T> Json<T> {
@@ -36,11 +37,5 @@ impl<T: Serialize + DeserializeOwned + 'static> Codec<T> for Json<T> {
 impl<T> Default for Json<T> {
     fn default() -> Self {
         Self::new()
-    }
-}
-
-impl<T> fmt::Debug for Json<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Json")
     }
 }

@@ -1,6 +1,5 @@
 //! Protocol Buffers, through prost.
 
-use std::fmt;
 use std::marker::PhantomData;
 
 use bytes::{Bytes, BytesMut};
@@ -8,6 +7,8 @@ use bytes::{Bytes, BytesMut};
 use super::{Codec, CodecError};
 
 /// One message, without a length or a schema id before it. Needs the feature `protobuf`.
+#[derive(derive_more::Debug)]
+#[debug("Protobuf")]
 pub struct Protobuf<T>(PhantomData<fn() -> T>);
 
 impl<T> Protobuf<T> {
@@ -30,11 +31,5 @@ impl<T: prost::Message + Default + 'static> Codec<T> for Protobuf<T> {
 impl<T> Default for Protobuf<T> {
     fn default() -> Self {
         Self::new()
-    }
-}
-
-impl<T> fmt::Debug for Protobuf<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Protobuf")
     }
 }

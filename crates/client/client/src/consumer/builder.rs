@@ -1,7 +1,6 @@
 //! Making a consumer: its settings, and what it reads.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,8 +23,9 @@ const NEW_TOPIC_WAIT: Duration = Duration::from_secs(3);
 
 /// The settings of a [`Consumer`]. Call one of [`topics`](Self::topics), [`matching`](Self::matching) and
 /// [`partitions`](Self::partitions), then [`build`](Self::build).
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 #[must_use]
+#[debug("ConsumerBuilder {{ group: {group:?}, settings: {settings:?}, .. }}")]
 pub struct ConsumerBuilder {
     cluster: Cluster,
     group: Option<String>,
@@ -236,13 +236,4 @@ pub(crate) async fn await_topics(
 
 fn invalid(message: &str) -> Error {
     Error::new(Operation::Configure, ErrorKind::InvalidArgument, message)
-}
-
-impl fmt::Debug for ConsumerBuilder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ConsumerBuilder")
-            .field("group", &self.group)
-            .field("settings", &self.settings)
-            .finish_non_exhaustive()
-    }
 }

@@ -1,7 +1,6 @@
 //! Controls a consumer from outside its poll loop.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 use thalweg_types::{Offset, Timestamp, TopicPartition};
@@ -15,7 +14,8 @@ use crate::{Error, ErrorKind, Operation, Position, Progress};
 /// Seeks, pauses, commits and looks up offsets for one consumer. Cheap to clone.
 ///
 /// Calls that wait retry until `default.api.timeout.ms` has passed.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Control {{ group: {:?}, .. }}", self.shared.group)]
 pub struct Control {
     pub(super) shared: Arc<Shared>,
 }
@@ -186,10 +186,4 @@ pub(super) fn check(partition: &TopicPartition, position: Position) -> Result<()
 
 fn timed_out() -> Error {
     Error::new(Operation::Offsets, ErrorKind::TimedOut, "no answer within default.api.timeout.ms")
-}
-
-impl fmt::Debug for Control {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Control").field("group", &self.shared.group).finish_non_exhaustive()
-    }
 }

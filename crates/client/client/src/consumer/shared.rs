@@ -1,7 +1,6 @@
 //! What a consumer's task shares with its user: the cores under one lock, and who must wake after a change.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +22,9 @@ use crate::{Error, ErrorKind, Operation, Progress, Record};
 const FAREWELL: Duration = Duration::from_secs(5);
 
 /// A running consumer. Dropping it stops the task, which then leaves the group.
+#[derive(derive_more::Deref)]
 pub(crate) struct RunningConsumer {
+    #[deref]
     shared: Arc<Shared>,
     task: JoinHandle<()>,
 }
@@ -136,14 +137,6 @@ impl RunningConsumer {
         self.shared.stop.notify_one();
         // The task fails only by a panic, which has been printed.
         let _ = (&mut self.task).await;
-    }
-}
-
-impl Deref for RunningConsumer {
-    type Target = Arc<Shared>;
-
-    fn deref(&self) -> &Arc<Shared> {
-        &self.shared
     }
 }
 

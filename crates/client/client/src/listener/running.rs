@@ -1,6 +1,5 @@
 //! A running listener: stopping it, pausing it, and its metrics.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +19,9 @@ pub(super) const DRAIN: Duration = Duration::from_secs(10);
 const FAREWELL_MAX: Duration = Duration::from_secs(5);
 
 /// A listener at work. Dropping it stops the listener in the background.
+#[derive(derive_more::Debug)]
 #[must_use]
+#[debug("Running {{ group: {:?}, figures: {:?} }}", self.plan.group, self.figures())]
 pub struct Running {
     plan: Arc<Plan>,
     members: Vec<JoinHandle<()>>,
@@ -149,14 +150,5 @@ impl Board {
 impl Drop for Running {
     fn drop(&mut self) {
         self.plan.board.stop(DRAIN);
-    }
-}
-
-impl fmt::Debug for Running {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Running")
-            .field("group", &self.plan.group)
-            .field("figures", &self.figures())
-            .finish()
     }
 }

@@ -1,7 +1,6 @@
 //! One attempt at the user's work, and what follows from its result.
 
 use std::any::Any;
-use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +22,8 @@ use crate::{Error, ErrorKind, Operation, Record, Undecodable};
 type Cause = Box<dyn std::error::Error + Send + Sync>;
 
 /// Why work on a record failed. The `?` operator makes one from any error or text.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
+#[display("{cause}")]
 pub struct WorkError {
     cause: Cause,
     is_permanent: bool,
@@ -224,11 +224,5 @@ impl<E: Into<Cause>> From<E> for WorkError {
     fn from(cause: E) -> Self {
         let cause = cause.into();
         Self { is_permanent: cause.is::<Undecodable>(), cause }
-    }
-}
-
-impl fmt::Display for WorkError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.cause.fmt(f)
     }
 }

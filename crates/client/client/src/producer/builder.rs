@@ -1,6 +1,5 @@
 //! Making a producer.
 
-use std::fmt;
 use std::sync::Arc;
 
 use thalweg_client_core::producer::Guarantee;
@@ -13,8 +12,9 @@ use crate::settings::Table as _;
 use crate::{Client, Error};
 
 /// The settings of a [`Producer`] before it starts.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 #[must_use]
+#[debug("ProducerBuilder {{ settings: {settings:?}, .. }}")]
 pub struct ProducerBuilder {
     pub(super) cluster: Cluster,
     pub(super) settings: ProducerSettings,
@@ -74,11 +74,5 @@ impl ProducerBuilder {
         }
         Sender::spawn(Arc::clone(&shared));
         Ok(Producer(Arc::new(Handle(shared))))
-    }
-}
-
-impl fmt::Debug for ProducerBuilder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ProducerBuilder").field("settings", &self.settings).finish_non_exhaustive()
     }
 }

@@ -1,6 +1,5 @@
 //! Many records in a row, written into open batches that are borrowed from the producer.
 
-use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
@@ -22,6 +21,8 @@ const RECORDS_PER_CLOCK: u32 = 256;
 ///
 /// Its open batches, and later batches of their partitions, are not sent until it is dropped. So keep it short, and drop it before you
 /// wait for anything. It is not `Send`, which prevents that mistake in spawned tasks.
+#[derive(derive_more::Debug)]
+#[debug("Burst")]
 pub struct Burst<'a> {
     shared: &'a Shared,
     scope: Scope,
@@ -133,11 +134,5 @@ impl Drop for Burst<'_> {
         }
         drop(state);
         self.shared.work.notify_one();
-    }
-}
-
-impl fmt::Debug for Burst<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Burst").finish_non_exhaustive()
     }
 }

@@ -1,6 +1,5 @@
 //! How a caller learns what became of a record. All records of a batch share one ticket, so a delivery allocates nothing.
 
-use std::fmt;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
@@ -28,6 +27,8 @@ use crate::Error;
 /// - `Closed` if `close` gives the record up, and `Held` after an earlier failure with `on.failure=hold`.
 ///
 /// The outcome is unknown if any attempt may have been applied. After a failure, the partition continues in a new producer epoch.
+#[derive(derive_more::Debug)]
+#[debug("Delivery {{ partition: {:?}, .. }}", self.partition())]
 pub struct Delivery {
     ticket: Arc<Ticket>,
     position: u32,
@@ -187,11 +188,5 @@ impl Ticket {
 pub(super) fn survive(code: impl FnOnce()) {
     if catch_unwind(AssertUnwindSafe(code)).is_err() {
         tracing::error!("a delivery callback or an interceptor panicked");
-    }
-}
-
-impl fmt::Debug for Delivery {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Delivery").field("partition", self.partition()).finish_non_exhaustive()
     }
 }

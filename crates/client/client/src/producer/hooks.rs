@@ -18,6 +18,8 @@ pub trait Interceptor: Send + Sync + 'static {
 }
 
 /// A record as bytes, before it goes into a batch.
+#[derive(derive_more::Debug)]
+#[debug("Encoded {{ topic: {topic:?}, .. }}")]
 pub struct Encoded<'a> {
     /// Where it goes.
     pub topic: &'a TopicName,
@@ -136,11 +138,5 @@ impl Layout<'_> {
     #[inline]
     pub fn default_choice(&self, key: Option<&[u8]>) -> Choice {
         key.map_or(Choice::Sticky, |key| Choice::Partition(partition_of(key, self.partition_count)))
-    }
-}
-
-impl std::fmt::Debug for Encoded<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Encoded").field("topic", self.topic).finish_non_exhaustive()
     }
 }

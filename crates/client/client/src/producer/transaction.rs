@@ -13,7 +13,6 @@
 //! Apache Kafka aborts an open transaction at any InitProducerId, before it looks at the caller's epoch. So a producer that was replaced
 //! would fence its successor with that call. It is made only right after the answer to an abort has shown that the epoch still holds.
 
-use std::fmt;
 use std::sync::Arc;
 
 use thalweg_client_core::producer::Cause;
@@ -38,7 +37,9 @@ use crate::{Error, ErrorKind, Operation, Outgoing, Progress};
 ///
 /// A transaction that outlasts `transaction.timeout.ms` fails with [`ErrorKind::Aborted`]. In version 1 of the protocol, Apache Kafka
 /// reports a timeout in the same way as a newer producer, so the kind is [`ErrorKind::Fenced`] there.
+#[derive(derive_more::Debug)]
 #[must_use = "a transaction is aborted unless it is committed"]
+#[debug("Transaction {{ protocol: {protocol:?}, .. }}")]
 pub struct Transaction<'a> {
     shared: &'a Arc<Shared>,
     protocol: TransactionProtocol,
@@ -347,11 +348,5 @@ impl Drop for Transaction<'_> {
             // After a failure the abort stays pending, and the next `begin` reports it.
             drop(self.end(Abort));
         }
-    }
-}
-
-impl fmt::Debug for Transaction<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Transaction").field("protocol", &self.protocol).finish_non_exhaustive()
     }
 }

@@ -1,6 +1,5 @@
 //! The types that a setting can have, and how each is read from text.
 
-use std::fmt;
 use std::time::Duration;
 
 use thalweg_types::{Acks, CompressionType, IsolationLevel};
@@ -18,7 +17,8 @@ pub(crate) trait Value: Sized {
 }
 
 /// Text that `Debug` hides and that is wiped when dropped.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("(hidden)")]
 pub(crate) struct Secret(Zeroizing<String>);
 
 /// Declares an enum that is a [`Value`]: `Variant = "spelling"`. Case is ignored.
@@ -125,11 +125,5 @@ impl Secret {
 impl Value for Secret {
     fn parse(text: &str) -> Result<Self, String> {
         Ok(Self::new(text.to_owned()))
-    }
-}
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("(hidden)")
     }
 }

@@ -57,7 +57,7 @@ fn unhex(text: &Value) -> Vec<u8> {
 async fn python_and_this_client_read_what_the_other_wrote() {
     let (test, home) = ("client registry", repository().join("target/clients/schemas/python"));
     if !home.join(".installed").exists() {
-        return skip(test, "no serializers: run scripts/install-test-clients");
+        return skip(test, "no serializers: run scripts/dev/install-test-clients");
     }
     let Some(server) = Server::start(test) else { return };
     let url = format!("http://{}/registry", server.http());

@@ -172,7 +172,7 @@ fn on_thalweg_and_through_its_gateway() {
 }
 
 #[test]
-#[ignore = "waits for groups and timeouts; part of scripts/soak"]
+#[ignore = "waits for groups and timeouts; part of scripts/dev/soak"]
 fn fencing_on_thalweg_and_through_its_gateway() {
     let Some(cluster) = Cluster::start("the client's fencing", &thalweg()) else { return };
     let runtime = Runtime::new().unwrap();
@@ -184,7 +184,7 @@ fn fencing_on_thalweg_and_through_its_gateway() {
 }
 
 #[test]
-#[ignore = "starts three nodes of Apache Kafka twice; part of scripts/soak"]
+#[ignore = "starts three nodes of Apache Kafka twice; part of scripts/dev/soak"]
 fn on_apache_kafka() {
     let Some(mut nodes) = kafka::start() else { return };
     let runtime = Runtime::new().unwrap();

@@ -105,9 +105,6 @@ pub(super) fn unique(protocols: &[Protocol]) -> Vec<Protocol> {
 /// A new member id in Kafka's form: the instance id or client id, then a random UUID.
 pub(super) fn make_id(client: &Client, instance: Option<&InstanceId>, fresh: Uuid) -> MemberId {
     let word: Arc<str> = instance.map_or_else(|| Arc::clone(&client.id), InstanceId::shared);
-    let mut end = word.len().min(ID_PREFIX_BYTES_MAX);
-    while !word.is_char_boundary(end) {
-        end -= 1;
-    }
+    let end = word.floor_char_boundary(ID_PREFIX_BYTES_MAX);
     MemberId::from(format!("{}-{fresh}", &word[..end]))
 }

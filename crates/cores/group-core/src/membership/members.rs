@@ -1,7 +1,6 @@
 //! A group's members: who sends a request, and who has missed a deadline.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Deref;
 
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{
@@ -15,8 +14,9 @@ use crate::request::{CommitOffsets, FetchOffsets};
 use crate::step::Step;
 
 /// It reads as a map by member id.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, derive_more::Deref)]
 pub(crate) struct Members<M, S: Set> {
+    #[deref]
     by_id: BTreeMap<MemberId, Member<M, S>>,
     pub(crate) instances: BTreeMap<InstanceId, MemberId>,
     pub(crate) alarm: Alarm,
@@ -273,14 +273,6 @@ impl<M: Metadata, S: Set> Members<M, S> {
             return Ok(());
         }
         check_current(self.get(id).ok_or(ErrorCode::UnknownMemberId)?, request.member_epoch)
-    }
-}
-
-impl<M, S: Set> Deref for Members<M, S> {
-    type Target = BTreeMap<MemberId, Member<M, S>>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.by_id
     }
 }
 

@@ -70,7 +70,8 @@ pub enum SecurityKey {
 }
 
 /// Lets all nodes invent the same salt for an unknown user, so authentication does not reveal who exists. `Debug` hides it (S8).
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("SaltSecret")]
 pub struct SaltSecret(pub [u8; 32]);
 
 impl SecurityFact {
@@ -183,11 +184,5 @@ impl fmt::Display for SecurityFact {
             Self::VoidPassesSet { holder, passes } => format!("void {holder}: {}", passes.len()),
         };
         formatter.write_str(&text)
-    }
-}
-
-impl fmt::Debug for SaltSecret {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_tuple("SaltSecret").finish_non_exhaustive()
     }
 }

@@ -1,6 +1,5 @@
 //! The client addresses that an ACL applies to.
 
-use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
@@ -11,7 +10,8 @@ const SHOWN_CHARS_MAX: usize = 64;
 ///
 /// It keeps its spelling, because tools compare the ACLs that they list with those that they created, and Java writes IPv6 addresses in
 /// full.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{}", self.as_str())]
 pub struct Host(Option<(Network, Box<str>)>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -87,12 +87,6 @@ impl FromStr for Host {
             None if text == "*" => Ok(Self::any()),
             None => Err(InvalidHost(text.chars().take(SHOWN_CHARS_MAX).collect())),
         }
-    }
-}
-
-impl fmt::Display for Host {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.as_str())
     }
 }
 

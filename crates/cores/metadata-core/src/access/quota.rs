@@ -23,8 +23,9 @@ pub enum QuotaEntity {
 }
 
 /// What a quota limits, on each node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 #[repr(u8)]
+#[display("{}", self.name())]
 pub enum QuotaKind {
     /// Bytes of produce requests a second.
     ProducerBytes = 1,
@@ -208,12 +209,6 @@ impl FromStr for QuotaKind {
             let shown: String = text.chars().take(64).collect();
             SecurityRefusal::InvalidQuota(format!("{shown:?} is not one of: {names}"))
         })
-    }
-}
-
-impl fmt::Display for QuotaKind {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.name())
     }
 }
 

@@ -31,7 +31,8 @@ pub enum Pattern {
 }
 
 /// The numbers are Kafka's.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 #[repr(i8)]
 pub enum Permission {
     Deny = 2,
@@ -107,14 +108,5 @@ impl fmt::Display for Rule {
             Pattern::Literal => write!(formatter, "{resource} {name:?}"),
         }?;
         if host.is_any() { Ok(()) } else { write!(formatter, " from {host}") }
-    }
-}
-
-impl fmt::Display for Permission {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(match self {
-            Self::Deny => "deny",
-            Self::Allow => "allow",
-        })
     }
 }

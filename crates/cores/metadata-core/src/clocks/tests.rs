@@ -33,7 +33,7 @@ impl Active {
         let (truth, ids) = (self.truth(), (0..).map(NodeId).map(ClockOwner::Node));
         let heard = (0..).map(ClockOwner::Controller).zip(controllers).chain(ids.zip(nodes));
         for (owner, ahead_ms) in heard {
-            self.clocks.note(owner, Some(truth.saturating_add_ms(*ahead_ms)), self.now);
+            self.clocks.note(owner, truth.saturating_add_ms(*ahead_ms), self.now);
         }
         let own = truth.saturating_add_ms(controllers[0]);
         self.clocks.agree(&self.voters, own, self.grace, self.now)
@@ -78,13 +78,6 @@ fn without_a_majority_the_time_is_unknown_or_runs_on() {
     assert_eq!(active.hear(&[WEEK_MS], &[]), None);
     active.all_ahead(0);
     assert_eq!(active.hear(&[WEEK_MS], &[]).unwrap().reached, active.truth());
-}
-
-#[test]
-fn voters_of_an_older_release_do_not_count() {
-    let mut active = Active::new(3, None);
-    (1..3).for_each(|id| active.clocks.note(ClockOwner::Controller(id), None, Moment(60_000)));
-    assert_eq!(active.hear(&[0], &[]).unwrap().reached, active.truth());
 }
 
 #[test]

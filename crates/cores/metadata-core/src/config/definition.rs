@@ -29,15 +29,22 @@ pub struct Synonym {
 }
 
 /// Type of a config's value.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub enum Kind {
+    #[display("true or false")]
     Boolean,
+    #[display("a string")]
     String,
+    #[display("a whole number")]
     Int,
+    #[display("a whole number")]
     Short,
+    #[display("a whole number")]
     Long,
+    #[display("a number")]
     Double,
     /// Separated by commas.
+    #[display("a list")]
     List,
 }
 
@@ -210,18 +217,6 @@ impl Kind {
             Self::Double => 6,
             Self::List => 7,
         }
-    }
-}
-
-impl fmt::Display for Kind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Boolean => "true or false",
-            Self::String => "a string",
-            Self::Int | Self::Short | Self::Long => "a whole number",
-            Self::Double => "a number",
-            Self::List => "a list",
-        })
     }
 }
 

@@ -1,7 +1,5 @@
 //! Error hints for a config name that is not in the catalogue: why it is not supported, or which name was probably meant.
 
-use std::fmt;
-
 use super::definition::{Definition, InvalidConfig, SHOWN_CHARS_MAX};
 use super::{broker_configs, group_configs, topic_config, topic_configs};
 
@@ -86,13 +84,12 @@ const UNSUPPORTED: &[(&[&str], &str)] = &[
 const EDITS_MAX: usize = 2;
 
 /// The config that an unknown name probably means.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub enum Hint {
     /// The name is that of another kind of resource; `of` is `topic`, `broker` or `group`.
-    Synonym {
-        of: &'static str,
-        name: &'static str,
-    },
+    #[display("the equivalent {of} config is {name}")]
+    Synonym { of: &'static str, name: &'static str },
+    #[display("did you mean {_0}?")]
     Spelling(&'static str),
 }
 
@@ -141,13 +138,4 @@ fn nearest(known: &[Definition], name: &str) -> Option<&'static str> {
     let (edits, nearest) =
         alike.map(|one| (strsim::osa_distance(&name, one.name), one.name)).min()?;
     (edits <= EDITS_MAX).then_some(nearest)
-}
-
-impl fmt::Display for Hint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Synonym { of, name } => write!(f, "the equivalent {of} config is {name}"),
-            Self::Spelling(name) => write!(f, "did you mean {name}?"),
-        }
-    }
 }

@@ -1,7 +1,6 @@
 //! Alteration of configs, and what it means for partitions.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use thalweg_types::{Durability, GroupId, NodeId};
 
@@ -32,13 +31,17 @@ pub struct ConfigAlteration {
 }
 
 /// The resource as clients name it.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub enum ConfigTarget {
+    #[display("topic {_0:?}")]
     Topic(String),
     /// It need not exist.
+    #[display("group {_0:?}")]
     Group(GroupId),
+    #[display("broker {_0}")]
     Broker(NodeId),
     /// The default of every broker.
+    #[display("the cluster-wide broker default")]
     Cluster,
 }
 
@@ -267,17 +270,6 @@ impl ConfigChange {
             | Self::Delete { name }
             | Self::Append { name, .. }
             | Self::Subtract { name, .. } => name,
-        }
-    }
-}
-
-impl fmt::Display for ConfigTarget {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Topic(name) => write!(f, "topic {name:?}"),
-            Self::Group(group) => write!(f, "group {group:?}"),
-            Self::Broker(id) => write!(f, "broker {id}"),
-            Self::Cluster => f.write_str("the cluster-wide broker default"),
         }
     }
 }

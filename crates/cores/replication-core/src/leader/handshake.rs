@@ -232,6 +232,6 @@ fn divergence(handshake: &Handshake, log: LogView<'_>) -> Option<Verdict> {
 /// K4 and K7: the marks that a follower with the same history must adopt before it continues, if any.
 fn compaction(handshake: &Handshake, log: LogView<'_>) -> Option<Verdict> {
     let offsets = log.ends.log_start..log.ends.log_end;
-    let adoption = log.marks.adoption(log.epochs, offsets, &handshake.marks?, handshake.log_end);
+    let adoption = log.marks.adoption(log.epochs, offsets, &handshake.marks, handshake.log_end);
     adoption.map(Verdict::Compacted)
 }

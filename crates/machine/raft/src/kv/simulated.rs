@@ -1,4 +1,4 @@
-//! A stand-in for sled on a simulated disk, where sled cannot run. After a crash it is at any point that sled could have reached.
+//! A substitute for sled on a simulated disk, where sled cannot run. After a crash it is at any point that sled could have reached.
 //!
 //! Like sled, it keeps its latest batches in a buffer, which a kill loses. It writes the others without a flush, so a power cut loses any
 //! number of them, or none. A replacement that is cut short leaves a damaged store.

@@ -3,7 +3,6 @@
 //! The segment writer (`pace.rs`) speeds up as appends pile up. Compaction, repairs and the scrubber do the opposite. They run at full
 //! speed only while nothing is appended.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +28,8 @@ pub(crate) struct Background {
 }
 
 /// Slows down one job. It reports each piece that it reads or writes.
+#[derive(derive_more::Debug)]
+#[debug("Throttle")]
 pub(crate) struct Throttle {
     shared: Arc<Shared>,
     rate: Box<dyn Fn() -> Option<u64> + Send>,
@@ -119,11 +120,5 @@ impl Throttle {
 
     fn elapsed(&self) -> Duration {
         Duration::from_nanos(self.shared.clock.monotonic_ns().saturating_sub(self.resumed_ns))
-    }
-}
-
-impl fmt::Debug for Throttle {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Throttle").finish_non_exhaustive()
     }
 }

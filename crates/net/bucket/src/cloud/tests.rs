@@ -1,4 +1,4 @@
-//! Which requests the clients make, seen by a stand-in for the network. No socket is opened.
+//! Which requests the clients make, seen by a mock of the network. No socket is opened.
 
 use std::sync::Mutex;
 

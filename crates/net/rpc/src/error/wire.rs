@@ -1,6 +1,5 @@
 //! [`Error`] to `google.rpc.Status` with an `ErrorDetail`, and back.
 
-use bytes::Bytes;
 use prost::Message as _;
 use thalweg_proto::common::v1 as proto;
 use thalweg_types::{
@@ -31,26 +30,6 @@ const CUT_SHORT: [&str; 3] = [
 /// How it ends those about the error page of a proxy that has no server. gRPC counts these HTTP statuses as UNAVAILABLE.
 const NO_SERVER: [&str; 3] = ["502 Bad Gateway", "503 Service Unavailable", "504 Gateway Timeout"];
 
-/// The well-known `google.rpc.Status`: three fields every gRPC library knows.
-#[derive(Clone, PartialEq, prost::Message)]
-struct RichStatus {
-    #[prost(int32, tag = "1")]
-    code: i32,
-    #[prost(string, tag = "2")]
-    message: String,
-    #[prost(message, repeated, tag = "3")]
-    details: Vec<AnyMessage>,
-}
-
-/// The well-known `google.protobuf.Any`.
-#[derive(Clone, PartialEq, prost::Message)]
-struct AnyMessage {
-    #[prost(string, tag = "1")]
-    type_url: String,
-    #[prost(bytes = "bytes", tag = "2")]
-    value: Bytes,
-}
-
 impl From<Error> for Status {
     fn from(error: Error) -> Self {
         let code = error.grpc_code();
@@ -61,12 +40,12 @@ impl From<Error> for Status {
             records.not_stored.truncate(SET_BYTES_IN_STATUS_MAX);
             detail.record_errors.truncate(RECORDS_BESIDE_SETS_MAX);
         }
-        let rich = RichStatus {
+        let rich = tonic_types::Status {
             code: code as i32,
             message: error.message.clone(),
-            details: vec![AnyMessage {
+            details: vec![prost_types::Any {
                 type_url: DETAIL_TYPE_URL.to_owned(),
-                value: detail.encode_to_vec().into(),
+                value: detail.encode_to_vec(),
             }],
         };
         // Most gRPC libraries need a further package to read the detail.
@@ -128,9 +107,9 @@ fn is_from_the_connection(status: &Status) -> bool {
 
 /// `None` also for details of another system, or garbage: then the status stands for itself.
 fn detail_of(status: &Status) -> Option<proto::ErrorDetail> {
-    let rich = RichStatus::decode(status.details()).ok()?;
+    let rich = tonic_types::Status::decode(status.details()).ok()?;
     let detail = rich.details.iter().find(|detail| detail.type_url == DETAIL_TYPE_URL)?;
-    proto::ErrorDetail::decode(detail.value.clone()).ok()
+    proto::ErrorDetail::decode(detail.value.as_slice()).ok()
 }
 
 impl Error {

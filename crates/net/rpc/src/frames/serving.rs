@@ -1,6 +1,5 @@
 //! Picks the connections that speak frames out of those of a gRPC server.
 
-use std::fmt;
 use std::sync::Arc;
 
 use futures_util::StreamExt as _;
@@ -19,7 +18,8 @@ pub(super) const CONNECTIONS_MAX: usize = 128;
 /// Each thread of a gateway's Kafka listener has a fetch stream of its own.
 const FETCH_CONNECTIONS_MAX: usize = 2048;
 
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
+#[debug("Acceptor")]
 pub(crate) struct Acceptor {
     services: Vec<Service>,
 }
@@ -85,11 +85,5 @@ impl Acceptor {
                 sender.send_all(futures_util::stream::iter([Err(refusal)])).await;
             }
         }
-    }
-}
-
-impl fmt::Debug for Acceptor {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Acceptor").finish_non_exhaustive()
     }
 }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use jiff::{SignedDuration, Timestamp};
 use prost::Message;
+use prost_types::FileDescriptorSet;
 use tempfile::TempDir;
 use thalweg_tls::{Authority, NodeFiles, labelled_root};
 use thalweg_types::{ErrorCode, Outcome};
@@ -177,43 +178,14 @@ async fn each_role_gets_through_to_its_methods_and_no_others() {
     }
 }
 
-/// The parts of a `FileDescriptorSet` that name methods.
-#[derive(Message)]
-struct Files {
-    #[prost(message, repeated, tag = "1")]
-    files: Vec<File>,
-}
-
-#[derive(Message)]
-struct File {
-    #[prost(string, tag = "2")]
-    package: String,
-    #[prost(message, repeated, tag = "6")]
-    services: Vec<Service>,
-}
-
-#[derive(Message)]
-struct Service {
-    #[prost(string, tag = "1")]
-    name: String,
-    #[prost(message, repeated, tag = "2")]
-    methods: Vec<Method>,
-}
-
-#[derive(Message)]
-struct Method {
-    #[prost(string, tag = "1")]
-    name: String,
-}
-
 #[test]
 fn the_table_has_a_row_for_every_internal_method_and_no_other() {
-    let Files { files } = Files::decode(thalweg_proto::FILE_DESCRIPTOR_SET).unwrap();
+    let files = FileDescriptorSet::decode(thalweg_proto::FILE_DESCRIPTOR_SET).unwrap().file;
     let mut defined = BTreeSet::new();
-    for File { package, services } in files {
-        for service in services.iter().filter(|_| package.starts_with("thalweg.internal.")) {
-            let path = |method: &Method| format!("/{package}.{}/{}", service.name, method.name);
-            defined.extend(service.methods.iter().map(path));
+    for file in files.iter().filter(|it| it.package().starts_with("thalweg.internal.")) {
+        for service in &file.service {
+            let start = format!("/{}.{}/", file.package(), service.name());
+            defined.extend(service.method.iter().map(|it| start.clone() + it.name()));
         }
     }
     let listed: BTreeSet<_> = permissions::rows().map(|(path, _)| path).collect();

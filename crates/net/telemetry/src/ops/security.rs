@@ -1,6 +1,5 @@
 //! TLS and authentication on the operations listener.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +35,8 @@ const LINGER: Duration = Duration::from_secs(1);
 pub type MayWatch = dyn Fn(&Caller) -> Result<(), String> + Send + Sync;
 
 /// Who may use the listener.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Security {{ tls: {tls:?}, .. }}")]
 pub struct Security {
     /// With it, plain HTTP is only for health checks: those of this machine, and an edge's [`PROBE`].
     pub tls: Option<Acceptor>,
@@ -243,12 +243,6 @@ impl IntoResponse for Refusal {
         let challenge = [(header::WWW_AUTHENTICATE, r#"Basic realm="thalweg", charset="UTF-8""#)];
         let challenge = (status == StatusCode::UNAUTHORIZED).then_some(challenge);
         (status, challenge, reason + "\n").into_response()
-    }
-}
-
-impl fmt::Debug for Security {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Security").field("tls", &self.tls).finish_non_exhaustive()
     }
 }
 

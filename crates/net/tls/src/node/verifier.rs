@@ -1,6 +1,5 @@
 //! The rustls configurations of a node: TLS 1.3, a certificate from both sides, and the same check of it in both directions.
 
-use std::fmt;
 use std::sync::Arc;
 
 use rustls::client::Resumption;
@@ -22,6 +21,8 @@ use super::roots::Roots;
 const APPLICATION: &[u8] = b"thalweg-node/1";
 
 /// Accepts a node of any role.
+#[derive(derive_more::Debug)]
+#[debug("Verifier")]
 struct Verifier {
     roots: Arc<Roots>,
     clock: Clock,
@@ -123,10 +124,4 @@ impl ClientCertVerifier for Verifier {
     }
 
     signature_methods!();
-}
-
-impl fmt::Debug for Verifier {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Verifier").finish_non_exhaustive()
-    }
 }

@@ -99,7 +99,7 @@ impl Link {
 
     async fn through_gateway(mut server: Server, purpose: Purpose<'_>) -> Result<Self, Failure> {
         // A gateway lists a connection under the client id of its last call.
-        server.channel.client_id = purpose.client_id.parse().ok();
+        server.clients.0.client_id = purpose.client_id.parse().ok();
         let names = match purpose.pattern {
             Some(pattern) => {
                 let (listed, view) = topic::listed(&server, false).await?;

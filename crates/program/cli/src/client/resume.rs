@@ -1,9 +1,11 @@
 //! How a command that is under way outlasts the restart of its gateway, or a failover behind it.
 
+use std::iter::repeat;
 use std::time::Duration;
 
-use thalweg_types::ErrorCode;
-use tokio::time::{Instant, sleep};
+use backon::Retryable as _;
+use thalweg_rpc::{Error, Setback};
+use tokio::time::Instant;
 use tonic::Status;
 
 /// How long a command tries to go on, and its pause between two attempts.
@@ -12,27 +14,19 @@ pub(crate) const RESUME_PAUSE: Duration = Duration::from_millis(100);
 
 /// Whether the gateway, the connection to it, or the coordinator or leader behind it is gone or silent.
 pub(crate) fn is_broken(status: &Status) -> bool {
-    matches!(
-        thalweg_rpc::Error::from(status.clone()).code,
-        ErrorCode::NetworkException
-            | ErrorCode::BrokerNotAvailable
-            | ErrorCode::RequestTimedOut
-            | ErrorCode::CoordinatorNotAvailable
-            | ErrorCode::CoordinatorLoadInProgress
-            | ErrorCode::NotCoordinator
-            | ErrorCode::NotLeaderOrFollower
-    )
+    Error::from(status.clone()).is_setback(&[
+        Setback::Away,
+        Setback::Silent,
+        Setback::NoCoordinator,
+    ])
 }
 
 /// Repeats a call that changes nothing while it [`is_broken`].
 pub(crate) async fn repeated<T, F: Future<Output = Result<T, Status>>>(
     call: impl Fn() -> F,
 ) -> Result<T, Status> {
-    let mut answer = call().await;
-    let until = Instant::now() + RESUME_WAIT_MAX;
-    while answer.as_ref().is_err_and(is_broken) && Instant::now() < until {
-        sleep(RESUME_PAUSE).await;
-        answer = call().await;
-    }
-    answer
+    let mut broken_at = None;
+    let is_in_time =
+        move |_: &Duration| broken_at.get_or_insert_with(Instant::now).elapsed() < RESUME_WAIT_MAX;
+    call.retry(repeat(RESUME_PAUSE).take_while(is_in_time)).when(is_broken).await
 }

@@ -6,6 +6,7 @@ use std::io::{self, Write as _};
 
 use serde_json::{Value, json};
 use thalweg_proto::security::v1 as proto;
+use thalweg_rpc::turn_page;
 use thalweg_types::Timestamp;
 
 use crate::arguments::OutputFormat;
@@ -55,14 +56,11 @@ async fn list(server: &Server, arguments: Events) -> Result<(), Failure> {
             }
             OutputFormat::Table => {}
         }
-        if is_last {
+        if !turn_page(&mut request.page_token, page.next_page_token)
+            .map_err(|it| server.failed(it))?
+        {
             return Ok(out.flush()?);
         }
-        if page.next_page_token == request.page_token {
-            let message = "the server returned the same page of events twice";
-            return Err(Failure::Protocol(message.to_owned()));
-        }
-        request.page_token = page.next_page_token;
     }
 }
 

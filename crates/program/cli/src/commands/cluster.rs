@@ -89,12 +89,8 @@ async fn elect(
 ) -> Result<(), Failure> {
     let partitions = partitions.iter().map(named).collect();
     let request = proto::ElectPreferredLeadersRequest { partitions };
-    let response = server
-        .admin()
-        .elect_preferred_leaders(request)
-        .await
-        .map_err(|status| server.failed(status))?;
-    write_results(format, "led by its preferred leader", response.into_inner().results)
+    let response = server.answer(server.admin().elect_preferred_leaders(request).await)?;
+    write_results(format, "led by its preferred leader", response.results)
 }
 
 fn named(partition: &Partition) -> proto::TopicPartition {
@@ -103,9 +99,7 @@ fn named(partition: &Partition) -> proto::TopicPartition {
 
 async fn describe(server: &Server) -> Result<proto::DescribeClusterResponse, Failure> {
     let request = proto::DescribeClusterRequest {};
-    let response =
-        server.admin().describe_cluster(request).await.map_err(|status| server.failed(status))?;
-    Ok(response.into_inner())
+    server.answer(server.admin().describe_cluster(request).await)
 }
 
 async fn brokers(server: &Server) -> Result<Vec<proto::Node>, Failure> {
@@ -157,9 +151,8 @@ async fn configure(
     };
     let request =
         proto::AlterConfigsRequest { alterations: vec![alteration], ..Default::default() };
-    let response =
-        server.admin().alter_configs(request).await.map_err(|status| server.failed(status))?;
-    match response.into_inner().resources.into_iter().find_map(|resource| resource.error) {
+    let response = server.answer(server.admin().alter_configs(request).await)?;
+    match response.resources.into_iter().find_map(|resource| resource.error) {
         Some(error) => Err(Failure::refused(format!("broker {node_id}"), error)),
         None => Ok(()),
     }

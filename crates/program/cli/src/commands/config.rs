@@ -89,9 +89,8 @@ async fn describe(server: &Server, arguments: &Describe) -> Result<(), Failure> 
 
 async fn brokers(server: &Server) -> Result<Vec<Resource>, Failure> {
     let request = proto::DescribeClusterRequest {};
-    let response =
-        server.admin().describe_cluster(request).await.map_err(|status| server.failed(status))?;
-    let nodes = response.into_inner().nodes.into_iter();
+    let response = server.answer(server.admin().describe_cluster(request).await)?;
+    let nodes = response.nodes.into_iter();
     Ok(nodes
         .filter(|node| node.role == "broker")
         .map(|node| Resource::Broker(node.node_id))
@@ -119,9 +118,8 @@ pub(super) async fn described(
     resources: &[Resource],
 ) -> Result<Vec<Result<Vec<proto::DescribedConfig>, Error>>, Failure> {
     let request = proto::DescribeConfigsRequest { resources: resources.iter().map(wire).collect() };
-    let response =
-        server.admin().describe_configs(request).await.map_err(|status| server.failed(status))?;
-    let answers = response.into_inner().resources;
+    let response = server.answer(server.admin().describe_configs(request).await)?;
+    let answers = response.resources;
     if answers.len() != resources.len() {
         return Err(Failure::Protocol(format!(
             "{} results for {} resources",

@@ -14,6 +14,7 @@ use thalweg_notation::record_json::Written;
 use thalweg_proto::consumer::v1::{Decoded, Record, SearchRequest, SearchResponse};
 use thalweg_proto::registry::v1::{DecodeRecordsRequest, DecodedRecord};
 use thalweg_queue_admin::{Fault, Gateway, IfMissing, Letter, Origin, Pending, Redrive};
+use thalweg_rpc::Clients;
 use thalweg_types::ErrorCode;
 
 use crate::arguments::OutputFormat;
@@ -71,8 +72,8 @@ impl Gateway for Server {
     type Transport = Channel;
     type Error = Failure;
 
-    fn transport(&self) -> Channel {
-        self.channel()
+    fn clients(&self) -> &Clients<Channel> {
+        self
     }
 
     async fn search(&self, request: &SearchRequest) -> Result<SearchResponse, Failure> {

@@ -87,38 +87,9 @@ pub(super) async fn configured(server: &Server) -> Result<(Vec<String>, View), F
 
 async fn all_pages(
     server: &Server,
-    mut request: proto::ListGroupsRequest,
+    request: proto::ListGroupsRequest,
 ) -> Result<proto::ListGroupsResponse, Failure> {
-    request.page_size = PAGE;
-    let mut groups = Vec::new();
-    let mut unreached = Vec::new();
-    let mut view = View::Whole;
-    loop {
-        let response = server
-            .admin()
-            .list_groups(request.clone())
-            .await
-            .map_err(|status| server.failed(status))?;
-        let page = response.into_inner();
-        groups.extend(page.groups);
-        view.add(page.filtered);
-        unreached = if page.unreached.is_empty() { unreached } else { page.unreached };
-        if page.next_page_token.is_empty() {
-            break;
-        }
-        if page.next_page_token == request.page_token {
-            return Err(Failure::Protocol(
-                "the server returned the same page of groups twice".to_owned(),
-            ));
-        }
-        request.page_token = page.next_page_token;
-    }
-    Ok(proto::ListGroupsResponse {
-        groups,
-        unreached,
-        next_page_token: String::new(),
-        filtered: Some(view.is_filtered()),
-    })
+    server.answer(server.all_groups(proto::ListGroupsRequest { page_size: PAGE, ..request }).await)
 }
 
 /// The groups of these types that have a position or a member in one of the topics. It says on standard error if there may be others.
@@ -172,9 +143,8 @@ async fn list(
 
 async fn describe(server: &Server, ids: Vec<String>, format: OutputFormat) -> Result<(), Failure> {
     let request = proto::DescribeGroupsRequest { group_ids: ids };
-    let response =
-        server.admin().describe_groups(request).await.map_err(|status| server.failed(status))?;
-    let asked = response.into_inner().groups;
+    let response = server.answer(server.admin().describe_groups(request).await)?;
+    let asked = response.groups;
     let count = asked.len();
     let known = answered(asked, |group| (group.group_id.clone(), group.error.take()));
     let facts: Vec<_> = known.iter().map(description_facts).collect();
@@ -270,9 +240,7 @@ async fn diagnose(
     format: OutputFormat,
 ) -> Result<(), Failure> {
     let request = proto::DiagnoseGroupRequest { group_id: group.clone(), watch_ms };
-    let response =
-        server.admin().diagnose_group(request).await.map_err(|status| server.failed(status))?;
-    let answer = response.into_inner();
+    let answer = server.answer(server.admin().diagnose_group(request).await)?;
     lag::tell_gaps(answer.lag.as_slice());
     let found: Vec<_> = answer
         .diagnoses

@@ -257,30 +257,13 @@ pub(crate) async fn listed(
     server: &Server,
     internal: bool,
 ) -> Result<(Vec<proto::TopicListing>, View), Failure> {
-    let (mut topics, mut view) = (Vec::new(), View::Whole);
-    let mut page_token = String::new();
-    loop {
-        let request = proto::ListTopicsRequest {
-            include_internal: internal,
-            page_size: PAGE,
-            page_token: page_token.clone(),
-        };
-        let response =
-            server.admin().list_topics(request).await.map_err(|status| server.failed(status))?;
-        let page = response.into_inner();
-        topics.extend(page.topics);
-        view.add(page.filtered);
-        if page.next_page_token.is_empty() {
-            break;
-        }
-        if page.next_page_token == page_token {
-            return Err(Failure::Protocol(
-                "the server returned the same page of topics twice".to_owned(),
-            ));
-        }
-        page_token = page.next_page_token;
-    }
-    Ok((topics, view))
+    let request = proto::ListTopicsRequest {
+        include_internal: internal,
+        page_size: PAGE,
+        page_token: String::new(),
+    };
+    let all = server.answer(server.all_topics(request).await)?;
+    Ok((all.topics, View::of(all.filtered)))
 }
 
 async fn list(server: &Server, internal: bool, format: OutputFormat) -> Result<(), Failure> {

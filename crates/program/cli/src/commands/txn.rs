@@ -58,32 +58,12 @@ async fn listed(
     server: &Server,
     states: &[State],
 ) -> Result<proto::ListTransactionsResponse, Failure> {
-    let mut request = proto::ListTransactionsRequest {
+    let request = proto::ListTransactionsRequest {
         states: states.iter().map(|state| wire_state(*state).into()).collect(),
         page_size: PAGE,
         page_token: String::new(),
     };
-    let (mut all, mut view) = (proto::ListTransactionsResponse::default(), View::Whole);
-    loop {
-        let page = server.admin().list_transactions(request.clone()).await;
-        let page = page.map_err(|status| server.failed(status))?.into_inner();
-        all.transactions.extend(page.transactions);
-        view.add(page.filtered);
-        if !page.unreached.is_empty() {
-            all.unreached = page.unreached;
-        }
-        if page.next_page_token.is_empty() {
-            return Ok(proto::ListTransactionsResponse {
-                filtered: Some(view.is_filtered()),
-                ..all
-            });
-        }
-        if page.next_page_token == request.page_token {
-            let message = "the server returned the same page of transactions twice";
-            return Err(Failure::Protocol(message.to_owned()));
-        }
-        request.page_token = page.next_page_token;
-    }
+    server.answer(server.all_transactions(request).await)
 }
 
 // ------------------------------------------------------------------- Describe

@@ -33,7 +33,7 @@ const COLUMNS: [Column; 9] = [
 
 pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let listing = Listing::of(visit);
-    let is_plain = listing.is_plain() && prefix(visit).is_empty();
+    let is_plain = listing.is_plain();
     let report = visit.shared.survey.report(visit.now_ms()).await;
     let snapshot = report.snapshot.as_deref();
     let (topics, links) = if is_plain {
@@ -74,11 +74,6 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     Ok(Page::new("Topics", content).live())
 }
 
-/// Links from release 0.2.0 filter by it.
-fn prefix(visit: &Visit) -> &str {
-    visit.text("prefix").trim()
-}
-
 pub(super) async fn list(
     visit: &Visit,
     page_size: u32,
@@ -98,20 +93,19 @@ fn arranged(
     listing: &Listing<'_>,
     snapshot: &Snapshot,
 ) -> Result<(Vec<proto::TopicListing>, Html), Problem> {
-    let (prefix, filter) = (prefix(visit), listing.filter());
-    let with_internal = prefix.starts_with('_') || filter.starts_with('_');
+    let filter = listing.filter();
+    let with_internal = filter.starts_with('_');
     let order = snapshot.orders.by(visit.text("sort"), listing.is_reversed(), &snapshot.traffic);
-    let listed =
-        order.containing(filter).filter(|name| name.starts_with(prefix)).filter_map(|name| {
-            let topic =
-                snapshot.traffic.topics.get(name).filter(|it| with_internal || !it.is_internal)?;
-            visit.may(Operation::Describe.on_topic(name)).then(|| proto::TopicListing {
-                name: name.to_owned(),
-                partition_count: topic.partitions.len() as u32,
-                replication_factor: topic.replica_count as u32,
-                ..Default::default()
-            })
-        });
+    let listed = order.containing(filter).filter_map(|name| {
+        let topic =
+            snapshot.traffic.topics.get(name).filter(|it| with_internal || !it.is_internal)?;
+        visit.may(Operation::Describe.on_topic(name)).then(|| proto::TopicListing {
+            name: name.to_owned(),
+            partition_count: topic.partitions.len() as u32,
+            replication_factor: topic.replica_count as u32,
+            ..Default::default()
+        })
+    });
     let skip = visit.number("skip")?.unwrap_or(0);
     let mut rest = listed.skip(skip);
     let topics = rest.by_ref().take(PAGE_ROWS).collect();

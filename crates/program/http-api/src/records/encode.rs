@@ -92,7 +92,7 @@ impl Encoding {
                 }
                 let (some, later) = rest.split_at_mut(json.len());
                 let call = EncodeJsonRequest { json, ..request.clone() };
-                let encoded = gateway.registry().encode_json(call).await?.into_inner();
+                let encoded = gateway.clients().registry().encode_json(call).await?.into_inner();
                 if let Some((number, _)) = some.get(encoded.data.len()) {
                     return Err(refusal(*number, &encoded.problem));
                 }

@@ -55,7 +55,7 @@ impl Called {
         let mut request = tonic::Request::new(ProduceRequest { payload, ..request });
         let receipt = Receipt { is_look_up, ..Receipt::default() };
         request.extensions_mut().insert(receipt.clone());
-        match gateway.producer().produce(request).await.map(tonic::Response::into_inner) {
+        match gateway.clients().producer().produce(request).await.map(tonic::Response::into_inner) {
             Ok(produced) => {
                 Self { batches: produced.partitions, result: Ok(produced.producer_token) }
             }

@@ -186,7 +186,8 @@ impl Reading {
         };
         let request =
             ListOffsetsRequest { queries: partitions.iter().map(query).collect(), isolation_level };
-        let listed = self.gateway.consumer().list_offsets(request).await?.into_inner().offsets;
+        let listed =
+            self.gateway.clients().consumer().list_offsets(request).await?.into_inner().offsets;
         listed
             .into_iter()
             .map(|one| {
@@ -215,6 +216,7 @@ impl Reading {
             };
             let fetched = self
                 .gateway
+                .clients()
                 .consumer()
                 .fetch(request)
                 .await?
@@ -239,7 +241,7 @@ impl Reading {
         }
         let records = records.iter().copied().cloned().collect();
         let request = DecodeRecordsRequest { records, topic: self.request.topic.clone() };
-        Ok(self.gateway.registry().decode_records(request).await?.into_inner().records)
+        Ok(self.gateway.clients().registry().decode_records(request).await?.into_inner().records)
     }
 
     /// Appends the record as one line of JSON, without the line's end.

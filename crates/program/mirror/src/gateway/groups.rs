@@ -7,22 +7,17 @@ use thalweg_proto::consumer::v1::{CommitRequest, CommittedOffsetsRequest, Offset
 use thalweg_proto::stubs::Transport;
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
 
-use super::{Gateway, ITEMS_PER_CALL, refusal, turn_page, unexpected};
+use super::{Gateway, ITEMS_PER_CALL, refusal, unexpected};
 use crate::{Error, Group, GroupOffsets};
 
 pub(super) async fn list(
     target: &Gateway<impl Transport + Clone + Sync>,
 ) -> Result<Vec<Group>, Error> {
     // A queue's progress through its dead letters moves with it.
-    let mut request = admin::ListGroupsRequest { include_internal: true, ..Default::default() };
-    let (mut listed, mut has_more) = (Vec::new(), true);
-    while has_more {
-        let page = target.call(target.admin().list_groups(request.clone())).await?;
-        page.unreached.into_iter().try_for_each(|coordinator| refusal(coordinator.error))?;
-        listed.extend(page.groups);
-        has_more = turn_page(&mut request.page_token, page.next_page_token)?;
-    }
-    let groups = listed.into_iter().map(|group| Group {
+    let request = admin::ListGroupsRequest { include_internal: true, ..Default::default() };
+    let listed = target.call(target.all_groups(request)).await?;
+    listed.unreached.into_iter().try_for_each(|coordinator| refusal(coordinator.error))?;
+    let groups = listed.groups.into_iter().map(|group| Group {
         is_queue: group.r#type() == admin::GroupType::Share,
         has_members: !matches!(group.state(), admin::GroupState::Empty | admin::GroupState::Dead),
         id: group.group_id,

@@ -8,10 +8,12 @@ mod serving;
 
 use std::collections::HashMap;
 use std::io;
+use std::iter::repeat;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use backon::Retryable as _;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use prometheus_client::encoding::EncodeLabelSet;
@@ -22,6 +24,7 @@ use prometheus_client::registry::Registry;
 use thalweg_auth::proxy;
 use thalweg_panics::essential;
 use thalweg_settings::HostPort;
+use thalweg_telemetry::Handles as _;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::sync::{Semaphore, oneshot};
@@ -63,23 +66,17 @@ struct Listener {
 
 impl Metrics {
     pub(super) fn register(registry: &mut Registry) -> Self {
-        let metrics = Self::default();
-        registry.register(
-            "edge_connections_open",
-            "Open connections forwarded to gateways",
-            metrics.open.clone(),
-        );
-        registry.register(
-            "edge_connections_fallback",
-            "Open connections forwarded to fallback gateways",
-            metrics.fallback.clone(),
-        );
-        registry.register(
-            "edge_connections_unreachable",
-            "Connections closed because no gateway accepted them",
-            metrics.unreachable.clone(),
-        );
-        metrics
+        Self {
+            open: registry.add("edge_connections_open", "Open connections forwarded to gateways"),
+            fallback: registry.add(
+                "edge_connections_fallback",
+                "Open connections forwarded to fallback gateways",
+            ),
+            unreachable: registry.add(
+                "edge_connections_unreachable",
+                "Connections closed because no gateway accepted them",
+            ),
+        }
     }
 }
 
@@ -164,17 +161,10 @@ impl Gateways {
     /// Connects to the one with the fewest connections that answers.
     async fn connect(self: &Arc<Self>) -> io::Result<(TcpStream, Counted)> {
         let deadline = Instant::now() + NO_GATEWAY_TIME_MAX;
-        loop {
-            let error = match self.connect_once().await {
-                Ok(connected) => return Ok(connected),
-                Err(error) => error,
-            };
-            if Instant::now() >= deadline {
-                self.metrics.unreachable.get_or_create(&self.listener).inc();
-                return Err(error);
-            }
-            sleep(NO_GATEWAY_PAUSE).await;
-        }
+        let pauses = repeat(NO_GATEWAY_PAUSE).take_while(|_| Instant::now() < deadline);
+        (|| self.connect_once()).retry(pauses).await.inspect_err(|_| {
+            self.metrics.unreachable.get_or_create(&self.listener).inc();
+        })
     }
 
     async fn connect_once(self: &Arc<Self>) -> io::Result<(TcpStream, Counted)> {

@@ -29,10 +29,12 @@ pub struct Parsed<'a> {
     pub headers: Vec<(Cow<'a, [u8]>, Nullable<'a>)>,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, derive_more::From, derive_more::Display)]
 pub enum Invalid {
     /// The object was probably meant as a value. Has the field's name, shortened.
+    #[display("unknown field {_0:?}")]
     UnknownField(String),
+    #[from]
     Other(String),
 }
 
@@ -201,23 +203,8 @@ impl<'a> Visitor<'a> for ItemsVisitor {
     }
 }
 
-impl From<String> for Invalid {
-    fn from(reason: String) -> Self {
-        Self::Other(reason)
-    }
-}
-
 impl From<&str> for Invalid {
     fn from(reason: &str) -> Self {
         Self::Other(reason.to_owned())
-    }
-}
-
-impl fmt::Display for Invalid {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::UnknownField(name) => write!(f, "unknown field {name:?}"),
-            Self::Other(reason) => f.write_str(reason),
-        }
     }
 }

@@ -2,10 +2,11 @@
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::{Registry, Unit};
+use prometheus_client::registry::Registry;
 use thalweg_storage::CacheFigures;
+use thalweg_telemetry::Handles as _;
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub(crate) struct CacheMetrics {
     bytes: Gauge,
     hit_bytes: Counter,
@@ -13,17 +14,17 @@ pub(crate) struct CacheMetrics {
 }
 
 impl CacheMetrics {
-    pub(super) fn register(&self, registry: &mut Registry) {
+    pub(super) fn register(registry: &mut Registry) -> Self {
         let help = "Page cache with records, including what the kernel has taken back unnoticed";
-        registry.register_with_unit("backlog_cache", help, Unit::Bytes, self.bytes.clone());
+        let bytes = registry.add("backlog_cache_bytes", help);
         let registry = registry.sub_registry_with_prefix("backlog_cache");
         // A released metric stays.
-        let help = "Always 0, because a response holds a copy of its records";
-        registry.register_with_unit("held", help, Unit::Bytes, Gauge::<i64>::default());
+        registry
+            .add::<Gauge>("held_bytes", "Always 0, because a response holds a copy of its records");
         let help = "Records that readers got from pages that were written or read before";
-        registry.register_with_unit("hit", help, Unit::Bytes, self.hit_bytes.clone());
+        let hit_bytes = registry.add("hit_bytes", help);
         let help = "Records that readers got from other pages of segment files";
-        registry.register_with_unit("miss", help, Unit::Bytes, self.miss_bytes.clone());
+        Self { bytes, hit_bytes, miss_bytes: registry.add("miss_bytes", help) }
     }
 
     pub(crate) fn set(&self, figures: CacheFigures) {

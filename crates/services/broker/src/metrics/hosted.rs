@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
-use prometheus_client::metrics::MetricType::Gauge;
+use thalweg_telemetry::Scrape as _;
 
 use crate::hosting::{Hosted, HostedCount};
 
@@ -24,12 +24,7 @@ impl Collector for HostedMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let hosted = self.0.lock().upgrade();
         let HostedCount { partitions, leaders } = hosted.map(|it| it.count()).unwrap_or_default();
-        for (name, help, count) in [
-            ("partitions", "Partition replicas hosted", partitions),
-            ("leaders", "Partitions led by this broker", leaders),
-        ] {
-            encoder.encode_descriptor(name, help, None, Gauge)?.encode_gauge(&(count as i64))?;
-        }
-        Ok(())
+        encoder.gauge("partitions", "Partition replicas hosted", partitions)?;
+        encoder.gauge("leaders", "Partitions led by this broker", leaders)
     }
 }

@@ -6,13 +6,13 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
-use prometheus_client::metrics::MetricType::{Counter, Gauge};
-use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::encoding::DescriptorEncoder;
+use prometheus_client::metrics::MetricType::Gauge;
 use thalweg_env::Clock;
 use thalweg_proto::admin::v1::{CompactionState, CompactionStatus};
 use thalweg_proto::compaction::{has_failed, state_name};
 use thalweg_storage::{LogDir, ScrubStatus};
+use thalweg_telemetry::Scrape as _;
 use thalweg_types::TopicPartition;
 
 use crate::compaction_report::compaction_report;
@@ -133,12 +133,10 @@ fn encode_partitions(
 
 fn encode_scrubber(encoder: &mut DescriptorEncoder<'_>, status: ScrubStatus) -> fmt::Result {
     let help = "Bytes that the scrubber has read and verified";
-    let read = encoder.encode_descriptor("scrub_read_bytes", help, None, Counter)?;
-    ConstCounter::new(status.read_bytes).encode(read)?;
+    encoder.counter("scrub_read_bytes", help, status.read_bytes)?;
     let help = "End of the scrubber's last complete pass, since the Unix epoch; 0 before the first";
-    encoder
-        .encode_descriptor("scrub_completed_timestamp_seconds", help, None, Gauge)?
-        .encode_gauge(&seconds(status.completed_at.map_or(0, |time| time.0)))
+    let completed = seconds(status.completed_at.map_or(0, |time| time.0));
+    encoder.gauge("scrub_completed_timestamp_seconds", help, completed)
 }
 
 fn seconds(ms: i64) -> f64 {

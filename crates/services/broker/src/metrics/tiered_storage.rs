@@ -7,8 +7,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
-use prometheus_client::metrics::MetricType::Gauge;
 use thalweg_env::{Clock, SystemClock};
+use thalweg_telemetry::Scrape as _;
 use thalweg_types::{Timestamp, TopicIdPartition};
 
 use super::stall::{Stall, Stalls};
@@ -63,32 +63,13 @@ impl Collector for TieringMetrics {
         let oldest = led().filter_map(|it| it.since).min();
         let waited_ms = oldest.map_or(0, |since| SystemClock::new().now().ms_since(since).max(0));
         let failing = partitions.values().filter(|it| it.stall.is_some()).count();
-        let gauges = [
-            (
-                "bytes",
-                "Bytes in the remote logs of the partitions led here",
-                led().map(|it| it.remote_bytes).sum(),
-            ),
-            (
-                "waiting_bytes",
-                "Estimated bytes that wait for their upload",
-                led().map(|it| it.bytes).sum(),
-            ),
-            (
-                "waiting_seconds",
-                "Longest time that a partition's records have waited since its last upload",
-                waited_ms.unsigned_abs() / 1000,
-            ),
-            (
-                "failing_partitions",
-                "Replicas whose last tiering step failed; the cause is logged",
-                failing as u64,
-            ),
-        ];
-        drop(partitions);
-        for (name, help, value) in gauges {
-            encoder.encode_descriptor(name, help, None, Gauge)?.encode_gauge(&(value as i64))?;
-        }
-        Ok(())
+        let help = "Bytes in the remote logs of the partitions led here";
+        encoder.gauge("bytes", help, led().map(|it| it.remote_bytes).sum::<u64>())?;
+        let help = "Estimated bytes that wait for their upload";
+        encoder.gauge("waiting_bytes", help, led().map(|it| it.bytes).sum::<u64>())?;
+        let help = "Longest time that a partition's records have waited since its last upload";
+        encoder.gauge("waiting_seconds", help, waited_ms / 1000)?;
+        let help = "Replicas whose last tiering step failed; the cause is logged";
+        encoder.gauge("failing_partitions", help, failing)
     }
 }

@@ -7,13 +7,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
-use prometheus_client::metrics::MetricType::Gauge;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
-use prometheus_client::registry::{Registry, Unit};
+use prometheus_client::registry::Registry;
 use thalweg_env::Clock;
 use thalweg_rpc::Error;
+use thalweg_telemetry::{Handles as _, Scrape as _};
 use thalweg_types::{ErrorCode, TransactionResult};
 
 use super::{Code, CodeLabel};
@@ -42,45 +42,32 @@ struct Observed {
 }
 
 impl TransactionMetrics {
-    pub(super) fn new() -> Self {
+    pub(super) fn register(registry: &mut Registry) -> Self {
+        // 128 us to 8 s: from a coordinator in the process to the longest wait for one.
+        let seconds = Histogram::new(exponential_buckets(128e-6, 2.0, 17));
         let metrics = Self {
-            verifications: Counter::default(),
-            failed_verifications: Family::default(),
-            // 128 us to 8 s: from a coordinator in the process to the longest wait for one.
-            verification_seconds: Histogram::new(exponential_buckets(128e-6, 2.0, 17)),
-            markers: Family::default(),
-            open: OpenTransactions::default(),
+            verifications: registry.add(
+                "verifications",
+                "Questions to coordinators whether a partition belongs to a transaction",
+            ),
+            failed_verifications: registry.add(
+                "failed_verifications",
+                "Such questions that were refused or not answered, by error code",
+            ),
+            verification_seconds: registry.add_as(
+                "verification_seconds",
+                "Time that a transaction's first batch for a partition waits for the coordinator",
+                seconds,
+            ),
+            markers: registry
+                .add("markers", "Transaction markers appended as the leader, by result"),
+            open: registry.add_collector(),
         };
         // A family without a series is not exported, and a rate needs the zero before the first event.
         metrics.failures(ErrorCode::CoordinatorNotAvailable);
         metrics.markers(TransactionResult::Abort);
         metrics.markers(TransactionResult::Commit);
         metrics
-    }
-
-    pub(super) fn register(&self, registry: &mut Registry) {
-        registry.register(
-            "verifications",
-            "Questions to coordinators whether a partition belongs to a transaction",
-            self.verifications.clone(),
-        );
-        registry.register(
-            "failed_verifications",
-            "Such questions that were refused or not answered, by error code",
-            self.failed_verifications.clone(),
-        );
-        registry.register_with_unit(
-            "verification",
-            "Time that a transaction's first batch for a partition waits for the coordinator",
-            Unit::Seconds,
-            self.verification_seconds.clone(),
-        );
-        registry.register(
-            "markers",
-            "Transaction markers appended as the leader, by result",
-            self.markers.clone(),
-        );
-        registry.register_collector(Box::new(self.open.clone()));
     }
 
     pub(crate) fn observe(&self, hosted: &Arc<Hosted>, lines: LineBudget, clock: Arc<dyn Clock>) {
@@ -119,32 +106,19 @@ impl Collector for OpenTransactions {
         let led: Vec<_> = hosted.all().iter().filter_map(|it| it.unstable()).collect();
         let oldest = led.iter().filter_map(|it| it.oldest_opened_at).min();
         let age_ms = oldest.map_or(0, |opened_at| clock.now().ms_since(opened_at).max(0));
-        let figures = [
-            (
-                "open_transactions",
-                "Open transactions, counted once in each partition led by this broker",
-                led.iter().map(|it| it.open_count).sum::<usize>() as f64,
-            ),
-            (
-                "oldest_open_transaction_seconds",
-                "Age of the oldest open transaction in a partition led by this broker; 0 without any",
-                age_ms as f64 / 1_000.0,
-            ),
-            (
-                "last_stable_lag_records_max",
-                "Most records between the last stable offset and the high watermark of a partition \
-                 led by this broker",
-                led.iter().map(|it| it.lag_records).max().unwrap_or(0) as f64,
-            ),
-            (
-                "unverified_batches",
-                "Batches that wait for a transaction coordinator",
-                lines.batch_count() as f64,
-            ),
-        ];
-        for (name, help, value) in figures {
-            encoder.encode_descriptor(name, help, None, Gauge)?.encode_gauge(&value)?;
-        }
-        Ok(())
+        let help = "Open transactions, counted once in each partition led by this broker";
+        encoder.gauge(
+            "open_transactions",
+            help,
+            led.iter().map(|it| it.open_count).sum::<usize>() as f64,
+        )?;
+        let help =
+            "Age of the oldest open transaction in a partition led by this broker; 0 without any";
+        encoder.gauge("oldest_open_transaction_seconds", help, age_ms as f64 / 1_000.0)?;
+        let help = "Most records between the last stable offset and the high watermark of a partition led by this broker";
+        let lag_records = led.iter().map(|it| it.lag_records).max().unwrap_or(0);
+        encoder.gauge("last_stable_lag_records_max", help, lag_records as f64)?;
+        let help = "Batches that wait for a transaction coordinator";
+        encoder.gauge("unverified_batches", help, lines.batch_count() as f64)
     }
 }

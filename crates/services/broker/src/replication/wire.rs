@@ -99,7 +99,7 @@ pub(crate) fn handshake_to_proto(id: TopicIdPartition, handshake: &Handshake) ->
         last_epoch: handshake.last_epoch.0,
         flushed_end: handshake.flushed_end.0,
         fitness: fitness_to_proto(handshake.fitness),
-        marks: handshake.marks.map(marks_to_proto),
+        marks: Some(marks_to_proto(handshake.marks)),
         attempt: handshake.attempt,
     }
 }
@@ -121,7 +121,7 @@ pub(crate) fn handshake_from_proto(
         last_epoch: LeaderEpoch(handshake.last_epoch),
         flushed_end: Offset(handshake.flushed_end),
         fitness: fitness_from_proto(handshake.fitness)?,
-        marks: handshake.marks.map(marks_from_proto).transpose()?,
+        marks: handshake.marks.map_or(Ok(Marks::NONE), marks_from_proto)?,
         attempt: handshake.attempt,
     };
     Ok((id, handshake))
@@ -300,11 +300,11 @@ mod tests {
 
     fn handshake() -> Handshake {
         Handshake {
-            marks: Some(Marks {
+            marks: Marks {
                 cleaned: EpochEnd { epoch: LeaderEpoch(2), end_offset: Offset(8) },
                 erased_to: Offset(6),
                 rebased_in: LeaderEpoch(1),
-            }),
+            },
             node: NodeId(2),
             broker_epoch: BrokerEpoch(9),
             dir_id: DirId(Uuid::from_bytes([8; 16])),

@@ -1,13 +1,13 @@
 //! The task that takes backups and collects garbage in the bucket.
 
-use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use thalweg_backup::Backups;
 use tokio::task::AbortHandle;
 
 /// Empty until the broker has its peers, and stays empty without a bucket.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("BackupTask")]
 pub(crate) struct BackupTask(pub(crate) OnceLock<(Arc<Backups>, AbortHandle)>);
 
 impl BackupTask {
@@ -19,11 +19,5 @@ impl BackupTask {
 impl Drop for BackupTask {
     fn drop(&mut self) {
         self.stop();
-    }
-}
-
-impl fmt::Debug for BackupTask {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BackupTask").finish_non_exhaustive()
     }
 }

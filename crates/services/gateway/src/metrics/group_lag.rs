@@ -6,8 +6,9 @@ use std::sync::atomic::AtomicU64;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::{Registry, Unit};
+use prometheus_client::registry::Registry;
 use thalweg_proto::admin::v1::PartitionLag;
+use thalweg_telemetry::Handles as _;
 
 /// The name and the help of a metric for each state of a job.
 const JOB_STATES: [(&str, &str); 5] = [
@@ -24,7 +25,7 @@ pub(crate) struct Labels {
     pub(crate) topic: String,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct LagMetrics {
     records: Family<Labels, Gauge>,
     seconds: Family<Labels, Gauge<f64, AtomicU64>>,
@@ -62,27 +63,24 @@ impl Jobs {
 }
 
 impl LagMetrics {
-    pub(crate) fn register(&self, registry: &mut Registry) {
-        registry.register(
-            "group_lag_records",
-            "Lag of a group on a topic: records after its committed offsets",
-            self.records.clone(),
-        );
-        registry.register_with_unit(
-            "group_lag",
-            "Age of the oldest record of a topic that a group has not committed",
-            Unit::Seconds,
-            self.seconds.clone(),
-        );
-        for ((name, help), family) in JOB_STATES.into_iter().zip(&self.jobs) {
-            registry.register(name, help, family.clone());
-        }
-        registry.register(
-            "group_lag_left_out",
-            "Groups whose lag is not reported because there are too many groups or the lookup \
+    pub(crate) fn register(registry: &mut Registry) -> Self {
+        Self {
+            records: registry.add(
+                "group_lag_records",
+                "Lag of a group on a topic: records after its committed offsets",
+            ),
+            seconds: registry.add(
+                "group_lag_seconds",
+                "Age of the oldest record of a topic that a group has not committed",
+            ),
+            left_out: registry.add(
+                "group_lag_left_out",
+                "Groups whose lag is not reported because there are too many groups or the lookup \
              failed",
-            self.left_out.clone(),
-        );
+            ),
+            jobs: JOB_STATES.map(|(name, help)| registry.add(name, help)),
+            shown: parking_lot::Mutex::default(),
+        }
     }
 
     /// Replaces all published values with `found`.
@@ -121,28 +119,27 @@ mod tests {
         Labels { group: "g".to_owned(), topic: topic.to_owned() }
     }
 
-    fn text(metrics: &LagMetrics) -> String {
-        let mut registry = Registry::default();
-        metrics.register(&mut registry);
+    fn text(registry: &Registry) -> String {
         let mut text = String::new();
-        prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();
+        prometheus_client::encoding::text::encode(&mut text, registry).unwrap();
         text
     }
 
     #[test]
     fn metrics_of_topics_that_are_gone_are_not_shown_any_more() {
-        let metrics = LagMetrics::default();
+        let mut registry = Registry::default();
+        let metrics = LagMetrics::register(&mut registry);
         let lag = |records, ms| TopicLag { records, ms, jobs: None };
         let found =
             [(labels("a"), lag(3, Some(1_500))), (labels("b"), lag(0, None))].into_iter().collect();
         metrics.show(found, 2);
-        let shown = text(&metrics);
+        let shown = text(&registry);
         assert!(shown.contains(r#"group_lag_records{group="g",topic="a"} 3"#), "{shown}");
         assert!(shown.contains(r#"group_lag_seconds{group="g",topic="a"} 1.5"#), "{shown}");
         assert!(!shown.contains(r#"group_lag_seconds{group="g",topic="b"}"#), "{shown}");
         assert!(shown.contains("group_lag_left_out 2"), "{shown}");
         metrics.show([(labels("b"), lag(1, None))].into_iter().collect(), 0);
-        let shown = text(&metrics);
+        let shown = text(&registry);
         assert!(!shown.contains(r#"topic="a""#), "{shown}");
         assert!(shown.contains(r#"group_lag_records{group="g",topic="b"} 1"#), "{shown}");
     }

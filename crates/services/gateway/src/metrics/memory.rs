@@ -4,11 +4,9 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::metrics::counter::ConstCounter;
-use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::encoding::DescriptorEncoder;
 use thalweg_rpc::unsent::Budget;
+use thalweg_telemetry::Scrape as _;
 
 use crate::budgets::Budgets;
 
@@ -37,13 +35,10 @@ impl Collector for MemoryMetrics {
             ("calls_bytes_max", "The budget for calls and their partitions", calls.bytes_max),
         ];
         for (name, help, count) in gauges {
-            let gauge = ConstGauge::new(i64::try_from(count).unwrap_or(i64::MAX));
-            gauge.encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)?;
+            encoder.gauge(name, help, count)?;
         }
         let help =
             "Calls that were ended because they read nothing, and others needed their memory";
-        let ended =
-            encoder.encode_descriptor("stalled_calls_ended", help, None, MetricType::Counter);
-        ConstCounter::new(unsent.ended_count).encode(ended?)
+        encoder.counter("stalled_calls_ended", help, unsent.ended_count)
     }
 }

@@ -3,8 +3,9 @@
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::{Registry, Unit};
+use prometheus_client::registry::Registry;
 use thalweg_proto::mirror::v1::{DescribeMirrorsResponse, State};
+use thalweg_telemetry::Handles as _;
 use thalweg_types::Timestamp;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -12,7 +13,7 @@ struct Labels {
     topic: String,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct MirrorMetrics {
     lag: Family<Labels, Gauge>,
     time_left: Family<Labels, Gauge>,
@@ -24,40 +25,27 @@ pub(crate) struct MirrorMetrics {
 }
 
 impl MirrorMetrics {
-    pub(super) fn register(&self, registry: &mut Registry) {
+    pub(super) fn register(registry: &mut Registry) -> Self {
         let registry = registry.sub_registry_with_prefix("mirror");
-        registry.register(
-            "lag_records",
-            "Offsets of a topic that are not copied yet",
-            self.lag.clone(),
-        );
-        registry.register_with_unit(
-            "time_left",
-            "Time until a mirror topic has caught up, at the recent pace",
-            Unit::Seconds,
-            self.time_left.clone(),
-        );
-        registry.register_with_unit(
-            "recovery_point_age",
-            "Age of the newest moment as of which a topic's records and offsets are copied",
-            Unit::Seconds,
-            self.recovery_point_age.clone(),
-        );
-        registry.register(
-            "halted_partitions",
-            "Partitions of a topic that are no longer copied",
-            self.halted.clone(),
-        );
-        registry.register(
-            "late_partitions",
-            "Partitions of promoted topics that have records at the source which are not here",
-            self.late.clone(),
-        );
-        registry.register(
-            "problems",
-            "Things that the running copiers could not do",
-            self.problems.clone(),
-        );
+        Self {
+            lag: registry.add("lag_records", "Offsets of a topic that are not copied yet"),
+            time_left: registry.add(
+                "time_left_seconds",
+                "Time until a mirror topic has caught up, at the recent pace",
+            ),
+            recovery_point_age: registry.add(
+                "recovery_point_age_seconds",
+                "Age of the newest moment as of which a topic's records and offsets are copied",
+            ),
+            halted: registry
+                .add("halted_partitions", "Partitions of a topic that are no longer copied"),
+            late: registry.add(
+                "late_partitions",
+                "Partitions of promoted topics that have records at the source which are not here",
+            ),
+            problems: registry.add("problems", "Things that the running copiers could not do"),
+            shown: parking_lot::Mutex::default(),
+        }
     }
 
     /// Replaces all published values. A promoted topic has none, unless it is written back.

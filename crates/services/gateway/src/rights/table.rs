@@ -171,37 +171,9 @@ mod tests {
     use std::collections::BTreeSet;
 
     use prost::Message;
+    use prost_types::FileDescriptorSet;
 
     use super::*;
-
-    // As much of `descriptor.proto` as leads to the names of methods.
-    #[derive(Message)]
-    struct Files {
-        #[prost(message, repeated, tag = "1")]
-        files: Vec<File>,
-    }
-
-    #[derive(Message)]
-    struct File {
-        #[prost(string, tag = "2")]
-        package: String,
-        #[prost(message, repeated, tag = "6")]
-        services: Vec<Service>,
-    }
-
-    #[derive(Message)]
-    struct Service {
-        #[prost(string, tag = "1")]
-        name: String,
-        #[prost(message, repeated, tag = "2")]
-        methods: Vec<Method>,
-    }
-
-    #[derive(Message)]
-    struct Method {
-        #[prost(string, tag = "1")]
-        name: String,
-    }
 
     #[test]
     fn the_table_has_exactly_the_public_methods() {
@@ -211,11 +183,11 @@ mod tests {
             tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
             tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
         ] {
-            let files = Files::decode(descriptors).unwrap().files;
-            for file in files.iter().filter(|file| !file.package.starts_with("thalweg.internal.")) {
-                for Service { name, methods } in &file.services {
-                    let path = |one: &Method| format!("/{}.{name}/{}", file.package, one.name);
-                    public.extend(methods.iter().map(path));
+            let files = FileDescriptorSet::decode(descriptors).unwrap().file;
+            for file in files.iter().filter(|it| !it.package().starts_with("thalweg.internal.")) {
+                for service in &file.service {
+                    let start = format!("/{}.{}/", file.package(), service.name());
+                    public.extend(service.method.iter().map(|it| start.clone() + it.name()));
                 }
             }
         }

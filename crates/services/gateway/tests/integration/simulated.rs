@@ -51,7 +51,7 @@ fn the_rules_hold_on_many_seeds() {
         failures.extend(trace.violation().map(|what| {
             format!(
                 "seed {seed}: {what}\n    THALWEG_GATEWAY_SEED={seed} THALWEG_GATEWAY_SEEDS=1 \
-                 THALWEG_GATEWAY_TRACE=1 scripts/test thalweg-gateway -- simulated::the_rules"
+                 THALWEG_GATEWAY_TRACE=1 scripts/dev/test thalweg-gateway -- simulated::the_rules"
             )
         }));
     }

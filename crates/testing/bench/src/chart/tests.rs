@@ -11,7 +11,7 @@ fn table(rows: &str) -> String {
 
 #[test]
 fn the_committed_chart_is_drawn_from_the_committed_tables() {
-    assert!(draw(PAGE).unwrap() == SVG, "speed.svg is stale; run `scripts/bench chart`");
+    assert!(draw(PAGE).unwrap() == SVG, "speed.svg is stale; run `scripts/dev/bench chart`");
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! The cases, in the order they run, and the figures that each reports.
 
-use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
@@ -35,17 +34,13 @@ pub(super) struct Group {
     pub(super) stage: Stage,
 }
 
+#[derive(derive_more::Display)]
+#[display("{name}")]
 pub(super) struct Case {
     pub(super) group: Group,
     pub(super) name: &'static str,
     /// Returns nothing for a system that the case is not about.
     pub(super) run: fn(&mut Turn<'_>) -> Result<Readings, Error>,
-}
-
-impl fmt::Display for Case {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name)
-    }
 }
 
 pub(super) fn all() -> Vec<Case> {

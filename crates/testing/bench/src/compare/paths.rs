@@ -53,7 +53,7 @@ pub(crate) struct Paths {
     /// Duration of each run. The default is 4 for `paths`, and 30 for `latency`.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=240))]
     seconds: Option<u32>,
-    /// The client, from `scripts/install-test-clients --only bench_load`.
+    /// The client, from `scripts/dev/install-test-clients --only bench_load`.
     #[arg(long, value_name = "PROGRAM", default_value = "target/clients/bench-load")]
     client: PathBuf,
 }

@@ -14,7 +14,7 @@ pub(crate) struct Site {
     /// The `thalweg` program.
     #[arg(long, default_value = "target/release/thalweg")]
     pub(super) thalweg: PathBuf,
-    /// Directory of Apache Kafka's jars, from `scripts/install-kafka`. Without it, only Thalweg is
+    /// Directory of Apache Kafka's jars, from `scripts/dev/install-kafka`. Without it, only Thalweg is
     /// measured.
     #[arg(long)]
     pub(crate) kafka_jars: Option<PathBuf>,

@@ -1,4 +1,4 @@
-//! libFuzzer over one target, named by `THALWEG_FUZZ_TARGET`. Built and run by `scripts/fuzz`, which instruments the code.
+//! libFuzzer over one target, named by `THALWEG_FUZZ_TARGET`. Built and run by `scripts/dev/fuzz`, which instruments the code.
 
 #![no_main]
 

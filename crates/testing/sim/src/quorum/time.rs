@@ -20,10 +20,8 @@ impl Quorum {
         let now = Moment(env.now / MS);
         let shown = |id| wall(env.now, self.skew.filter(|it| it.0 == id).map_or(0, |it| it.1));
         let up = || (0..CONTROLLERS).filter(|id| self.controllers[*id].is_up);
-        self.clocks[at].note(ClockOwner::Node(*node), Some(*clock), now);
-        up().for_each(|id| {
-            self.clocks[at].note(ClockOwner::Controller(id as u64), Some(shown(id)), now)
-        });
+        self.clocks[at].note(ClockOwner::Node(*node), *clock, now);
+        up().for_each(|id| self.clocks[at].note(ClockOwner::Controller(id as u64), shown(id), now));
         let voters: [u64; CONTROLLERS] = std::array::from_fn(|id| id as u64);
         let time = self.clocks[at].agree(&voters, shown(at), GRACE, now)?;
         up().for_each(|id| self.clocks[id].follow(time, now));

@@ -36,7 +36,7 @@ def names_stay_text(person: Visitor) -> None:
     person.start("kcat", "-b", person.arguments.kafka, "-X", f"client.id={NAMES[0]}", "-G", "watched", "--", "-names")
     for offset, name in enumerate(NAMES):
         shown = name.replace("\u202e", "\\u{202e}").replace("\x1b", "\\u{1b}")
-        person.open(f"/topic/search?topic=-names&key={quote(name)}")
+        person.open(f"/topic/records?topic=-names&key={quote(name)}")
         person.follow(f"0 / {offset}")
         person.check()
         person.follow("Groups")
@@ -116,7 +116,7 @@ def a_record_is_read_copied_and_sent_again(person: Visitor) -> None:
 def a_long_search_goes_on_by_itself(person: Visitor) -> None:
     person.run("thalweg topic create long --partitions 1")
     person.run("thalweg produce long --key-separator =", b"needle=found\n" + b"hay=\n" * 30_000)
-    person.open("/topic/search?topic=long&key=needle")
+    person.open("/topic/records?topic=long&key=needle")
     person.sees("Searched 30,001 of 30,001 offsets", "found")
     person.submit("Show", {"Key": "hay"})
     assert len(person.listed()) == 50
@@ -188,7 +188,7 @@ def a_search_finds_what_any_partitioner_wrote(person: Visitor) -> None:
     used = {json.loads(line)["partition"] for line in person.run("thalweg consume mixed --output json").splitlines()}
     assert len(used) == 2, "the two hash this key differently"
     person.run(f"thalweg produce mixed --key-separator = --partition {max(set(range(6)) - used)}", b"c6=chosen\n")
-    person.open("/topic/search?topic=mixed&key=c6")
+    person.open("/topic/records?topic=mixed&key=c6")
     assert person.listed() == ["librdkafka"] * 30 + ["java"]
     person.follow("Search all partitions")
     assert sorted(person.listed()) == ["chosen", "java"] + ["librdkafka"] * 30
@@ -209,7 +209,7 @@ def the_tail_forgets(person: Visitor) -> None:
 def long_lists_come_in_pages(person: Visitor) -> None:
     name, count = "w" * 249, int(person.arguments.partitions)
     person.run(f"thalweg topic create {name} --partitions {count}")
-    person.open("/topics?prefix=w")
+    person.open("/topics?name=www")
     stays_small(person)
     person.follow(name)
     person.follow("Overview")
@@ -220,7 +220,7 @@ def long_lists_come_in_pages(person: Visitor) -> None:
     person.sees("Waiting for records")
     person.run(f"thalweg produce {name} --key-separator =", b"wide=the only record\n")
     person.sees("the only record")
-    for path in ("search?key=wide", "records?from=1h"):
+    for path in ("records?key=wide", "records?from=1h"):
         person.open(f"/topic/{path}&topic={name}")
         person.sees("the only record")
         stays_small(person)

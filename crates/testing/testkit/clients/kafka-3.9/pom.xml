@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- An old Apache Kafka with its ZooKeeper, as the source of a mirror; scripts/install-kafka has Maven fetch it. -->
+<!-- An old Apache Kafka with its ZooKeeper, as the source of a mirror; scripts/dev/install-kafka has Maven fetch it. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>thalweg</groupId>

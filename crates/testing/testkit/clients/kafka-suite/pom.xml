@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Names Apache Kafka's published tests and what they need; scripts/install-kafka has Maven fetch them. -->
+<!-- Names Apache Kafka's published tests and what they need; scripts/dev/install-kafka has Maven fetch them. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>thalweg</groupId>

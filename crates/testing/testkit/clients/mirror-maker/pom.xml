@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- MirrorMaker 2, with which a mirror's speed is compared; scripts/install-kafka has Maven fetch it.
+<!-- MirrorMaker 2, with which a mirror's speed is compared; scripts/dev/install-kafka has Maven fetch it.
      It runs only on the libraries of its own version, so it has a class path of its own. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>

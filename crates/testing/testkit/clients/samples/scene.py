@@ -1,4 +1,4 @@
-"""What the tests in this folder share. scripts/test-samples prepares their environment."""
+"""What the tests in this folder share. scripts/dev/test-samples prepares their environment."""
 
 import os
 import subprocess

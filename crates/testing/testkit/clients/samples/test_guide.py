@@ -84,7 +84,7 @@ def test_testcontainers_for_java(tmp_path):
 def test_testcontainers_for_python(tmp_path):
     folder, programs = copy_of("testcontainers-python", tmp_path), empty_environment(tmp_path)
     assert " 2 passed" in shell(BLOCKS["sh testcontainers-python"], folder, programs)
-    # scripts/lint does not have this sample's packages.
+    # scripts/dev/lint does not have this sample's packages.
     run(CLIENTS / "python/bin/mypy", "--strict", f"--python-executable={programs}/python", ".", cwd=folder)
 
 

@@ -10,6 +10,7 @@
 //!   compose       Compose's own commands and the scripts mean one cluster
 //!   application   the sample that includes the cluster, plain and secured
 //!   last-release  a cluster that the last release has made, under today's files
+//!   older-release  a cluster of 0.4.0 is stopped and upgraded
 //!   lost-files    a broker and controllers lose their files, and are replaced as the guides say
 //!   no-controllers  all controllers are dead for ten minutes, or THALWEG_OUTAGE_SECONDS, under the load of `cluster test`
 //!   sequences     a seeded sequence of up, down, restart, kill, scaling and rolling-restart
@@ -21,7 +22,7 @@
 //!   load          under load, containers are killed, paused, disconnected, scaled, restarted and made anew
 //!   figures       how long it takes; not among those that are run without a word
 //!   roll          the same load during `scripts/rolling-restart` alone; not among them either
-//!   kubernetes, kubernetes-racks, kubernetes-figures      the chart; only within `scripts/test-kubernetes`
+//!   kubernetes, kubernetes-racks, kubernetes-figures      the chart; only within `scripts/dev/test-kubernetes`
 //! ```
 //!
 //! Without a word the parts run in two lanes at once, each with a cluster of its own: they mostly wait. Then `scaling`, `failover` and `no-controllers` run alone,
@@ -47,6 +48,7 @@ const LANES: [&[&str]; 2] = [
         "compose",
         "application",
         "last-release",
+        "older-release",
         "bucket",
         "tools",
     ],
@@ -88,7 +90,7 @@ fn in_process(part: &str) -> bool {
     }
     let status = child.wait().expect("it is our child");
     if status.code().is_none() {
-        // `scripts/test-containers` must not repeat the run for the sake of the other lane.
+        // `scripts/dev/test-containers` must not repeat the run for the sake of the other lane.
         println!("{part}: crashed ({status})");
     }
     status.success()
@@ -133,6 +135,10 @@ fn run(part: &str, image: &str) -> bool {
         }
         "last-release" => {
             container_run::last_release(image);
+            true
+        }
+        "older-release" => {
+            container_run::older_release(image);
             true
         }
         "lost-files" => {

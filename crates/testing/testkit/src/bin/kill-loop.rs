@@ -1,4 +1,4 @@
-//! `scripts/kill-loop [ROUNDS [SEED]]`: kills the server that `THALWEG_BIN` names under load, prints what came of it, fails when
+//! `scripts/dev/kill-loop [ROUNDS [SEED]]`: kills the server that `THALWEG_BIN` names under load, prints what came of it, fails when
 //! anything was broken.
 
 use std::process::ExitCode;

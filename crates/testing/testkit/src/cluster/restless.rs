@@ -1,7 +1,7 @@
 //! A *restless* cluster: a broker has departed, and every partition is in a move that never ends.
 //!
 //! Moves and departed brokers are everyday states, so a test that is not about them must pass here as it does on a calm cluster. With
-//! `THALWEG_RESTLESS` set, every [`Cluster`] and [`Server`](crate::Server) is restless; `scripts/test-restless` chooses the tests.
+//! `THALWEG_RESTLESS` set, every [`Cluster`] and [`Server`](crate::Server) is restless; `scripts/dev/test-restless` chooses the tests.
 //!
 //! Two brokers come on top of those of the [`Shape`](super::Shape). One gets a replica, is killed, and is unregistered. The other is the
 //! *target* of all moves. It is live and answers every call, but the network withholds replication from it, so even the move of an empty

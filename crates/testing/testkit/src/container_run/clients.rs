@@ -71,7 +71,7 @@ fn nothing_starts_while_a_port_is_taken(containers: &Containers) {
 }
 
 fn installed<T>(found: Option<T>) -> T {
-    found.expect("a client is missing: run scripts/install-test-clients")
+    found.expect("a client is missing: run scripts/dev/install-test-clients")
 }
 
 fn assert_same(topic: &str, read: &[(i64, RecordLine)], written: &[RecordLine]) {

@@ -16,8 +16,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// # Panics
 /// When a record fails, or a client waits longer than two seconds.
 pub fn failover(containers: &Containers) {
-    let [librdkafka, grpc] = [Library::Librdkafka, Library::PythonGrpc]
-        .map(|library| Client::find(library, "failover").expect("scripts/install-test-clients"));
+    let [librdkafka, grpc] = [Library::Librdkafka, Library::PythonGrpc].map(|library| {
+        Client::find(library, "failover").expect("scripts/dev/install-test-clients")
+    });
     containers.up(&[]);
     let count = PARTITIONS.to_string();
     let create = ["topic", "create", "orders", "--partitions", &count, "--replication-factor", "3"];

@@ -31,7 +31,7 @@ pub struct Figures {
 /// # Panics
 /// When a client is missing, or anything fails.
 pub fn figures(containers: &Containers) -> Figures {
-    let grpcurl = Grpcurl::find(containers.grpc(), TEST).expect("scripts/install-test-clients");
+    let grpcurl = Grpcurl::find(containers.grpc(), TEST).expect("scripts/dev/install-test-clients");
     let begun = Instant::now();
     let up = containers.up(&[]);
     let records = json!({ "records": [{ "value": "eA==" }] });

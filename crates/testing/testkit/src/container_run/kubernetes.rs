@@ -1,4 +1,4 @@
-//! The chart on a real Kubernetes cluster, by the commands of its guide. `scripts/test-kubernetes` starts the cluster and runs this inside.
+//! The chart on a real Kubernetes cluster, by the commands of its guide. `scripts/dev/test-kubernetes` starts the cluster and runs this inside.
 //!
 //! A secured cluster is installed and tried as its notes say. Then it is opened to the checker's clients, which come through node ports with
 //! a certificate, and every step of [`STEPS`] is taken under their load.

@@ -1,4 +1,4 @@
-//! A cluster that the scripts and the program of the last release have made keeps its data and its commands when the clone is updated.
+//! A cluster that the scripts and the program of an earlier release have made keeps its data and its commands when the clone is updated.
 
 use std::env;
 use std::path::Path;
@@ -9,37 +9,69 @@ use crate::documents::{repository, script};
 
 const PROJECT: &str = "thalweg-test-last-release";
 
+const GUIDE: &str = "docs/guides/upgrading.md";
+
 const VERSION: &str = "0.6.0";
-const COMMIT: &str = "7a4e1927";
 
-/// What its clone has for Compose.
-const FILES: &str = "Makefile Cargo.toml compose.yaml deploy scripts";
+/// The last release whose scripts kept no choices in `.env`.
+const WITHOUT_ENV: &str = "0.4.0";
 
-fn old_image() -> String {
-    format!("{PROJECT}:{VERSION}")
+fn image_of(version: &str) -> String {
+    format!("{PROJECT}:{version}")
 }
 
 /// Makes the release's image, and a clone with its files. `image` is this build's.
-fn check_out(image: &str) -> Checkout {
+fn check_out(version: &str, commit: &str, image: &str) -> Checkout {
     let releases = env::var("THALWEG_RELEASES").expect("THALWEG_RELEASES names the old programs");
-    let packed = Path::new(&releases).join(format!("{VERSION}/thalweg-{}.zst", env::consts::ARCH));
+    let packed = Path::new(&releases).join(format!("{version}/thalweg-{}.zst", env::consts::ARCH));
     let clone = Checkout::empty(PROJECT, image);
     clone.run(&format!(
         "zstd --quiet -d '{}' -o old && '{source}/scripts/lib/image' \"$PWD/old\" {}
-         git -C '{source}' archive {COMMIT} {FILES} | tar -x",
+         git -C '{source}' archive {commit} | tar -x --exclude=crates",
         packed.display(),
-        old_image(),
+        image_of(version),
         source = repository().display(),
     ));
     clone
 }
 
+/// It stops, and starts with this build.
+///
+/// # Panics
+/// Like [`last_release`].
+pub fn older_release(image: &str) {
+    let (clone, old_image) = (check_out(WITHOUT_ENV, "c758b108", image), image_of(WITHOUT_ENV));
+    let ports = Checkout::other_ports();
+    let given: String = ports.iter().map(|(name, port)| format!(" {name}={port}")).collect();
+    clone.run(&format!(
+        "export THALWEG_PROJECT={PROJECT} THALWEG_IMAGE={old_image}{given}
+         make up SECURE=1 BUCKET=1; scripts/scale-brokers 4
+         echo old | scripts/thalweg produce orders --create-topic; make down"
+    ));
+
+    clone.update();
+    clone.choose("COMPOSE_PROJECT_NAME", PROJECT);
+    clone.choose("THALWEG_IMAGE", image);
+    ports.iter().for_each(|(name, port)| clone.choose(name, port));
+    let said = clone.try_in(clone.path(), "make up").expect_failure();
+    assert!(said.contains("upgrades its data") && clone.containers().is_empty(), "{said}");
+    clone.run(&script(GUIDE, "counts").replace("thalweg_", &format!("{PROJECT}_")));
+    clone.run(
+        &script(GUIDE, "certificate").replace("secrets/thalweg", &format!("secrets/{PROJECT}")),
+    );
+    clone.run("make up; make test-cluster");
+    assert_is_whole(&clone, env!("CARGO_PKG_VERSION"), 4);
+    destroy(&clone, WITHOUT_ENV);
+}
+
+/// It is upgraded while it serves.
+///
 /// # Panics
 /// When the release's program or commit is missing, a command fails, or the cluster loses a choice or a record.
 pub fn last_release(image: &str) {
-    let clone = check_out(image);
+    let clone = check_out(VERSION, "7a4e1927", image);
     clone.choose("COMPOSE_PROJECT_NAME", PROJECT);
-    clone.choose("THALWEG_IMAGE", &old_image());
+    clone.choose("THALWEG_IMAGE", &image_of(VERSION));
     Checkout::other_ports().iter().for_each(|(name, port)| clone.choose(name, port));
     clone.run("make up SECURE=1 BUCKET=1; scripts/scale-brokers 4");
     clone.run("echo old | scripts/thalweg produce orders --create-topic");
@@ -55,13 +87,7 @@ fn serves_and_is_upgraded(clone: &Checkout, image: &str) {
     let adopted = clone.containers();
     clone.run("docker compose up --detach --wait");
     assert_eq!(clone.containers(), adopted, "plain Compose has other choices");
-    let assert_is_whole = |version: &str, brokers: usize| {
-        assert_eq!(clone.run(&format!("{CLI} --version")).trim(), format!("thalweg {version}"));
-        assert_eq!(clone.run(&format!("{CLI} consume orders")), "old\n");
-        assert_eq!(clone.run("docker compose ps --quiet broker").lines().count(), brokers);
-        assert!(clone.run(&format!("{CLI} whoami; {CLI} bucket check")).contains("admin"));
-    };
-    assert_is_whole(VERSION, 4);
+    assert_is_whole(clone, VERSION, 4);
     clone.run("scripts/scale-brokers 3");
     eprintln!("{VERSION} runs under the new files, with its brokers, secrets and bucket");
 
@@ -69,15 +95,26 @@ fn serves_and_is_upgraded(clone: &Checkout, image: &str) {
     roll_under_load(clone);
     roll_settings(clone);
     clone.run("docker compose run --rm test");
-    assert_is_whole(env!("CARGO_PKG_VERSION"), 3);
+    assert_is_whole(clone, env!("CARGO_PKG_VERSION"), 3);
+    destroy(clone, VERSION);
+}
+
+fn assert_is_whole(clone: &Checkout, version: &str, brokers: usize) {
+    assert_eq!(clone.run(&format!("{CLI} --version")).trim(), format!("thalweg {version}"));
+    assert_eq!(clone.run(&format!("{CLI} consume orders")), "old\n");
+    assert_eq!(clone.run("docker compose ps --quiet broker").lines().count(), brokers);
+    assert!(clone.run(&format!("{CLI} whoami; {CLI} bucket check")).contains("admin"));
+}
+
+fn destroy(clone: &Checkout, version: &str) {
     clone.run("scripts/cluster destroy");
     clone.assert_nothing_is_left();
-    docker(&["rmi", &old_image()]);
+    docker(&["rmi", &image_of(version)]);
 }
 
 /// Rolls what has changed through the cluster, as the manual says.
 fn roll_under_load(clone: &Checkout) {
-    let roll = script("docs/guides/upgrading.md", "roll");
+    let roll = script(GUIDE, "roll");
     // SIGINT ends the load with its verdict.
     clone.run(&format!(
         "docker compose run --rm --name {PROJECT}-load test --for 1h & load=$!
@@ -89,7 +126,7 @@ fn roll_under_load(clone: &Checkout) {
 
 /// A misspelt setting replaces nothing, and one that only the gateways get replaces only them.
 fn roll_settings(clone: &Checkout) {
-    let roll = script("docs/guides/upgrading.md", "roll");
+    let roll = script(GUIDE, "roll");
     let before = clone.containers();
     clone.run("echo 'services: {broker: {environment: {THALWEG__BROKER__RAK: a}}}' >compose.override.yaml");
     let said = clone.try_in(clone.path(), &roll).expect_failure();

@@ -27,7 +27,7 @@ const UNTIL_NONE_IS_GONE: &str =
 /// When a command fails, or one of the three promises is broken.
 pub fn sequences(image: &str, seed: u64, steps: u64) {
     eprintln!(
-        "to repeat: THALWEG_CLUSTER_SEED={seed} THALWEG_COMPOSE_STEPS={steps} scripts/test-containers sequences"
+        "to repeat: THALWEG_CLUSTER_SEED={seed} THALWEG_COMPOSE_STEPS={steps} scripts/dev/test-containers sequences"
     );
     let clone = Checkout::new("thalweg-test-sequences", image);
     let ports = Checkout::other_ports();

@@ -1,4 +1,4 @@
-//! The Helm chart as it renders. `scripts/test-kubernetes` runs it.
+//! The Helm chart as it renders. `scripts/dev/test-kubernetes` runs it.
 
 use std::collections::BTreeSet;
 use std::process::Command;

@@ -104,19 +104,19 @@ impl Drop for Running {
 }
 
 #[test]
-#[ignore = "needs scripts/install-kafka --old; part of make soak"]
+#[ignore = "needs scripts/dev/install-kafka --old; part of make soak"]
 fn a_mirror_moves_in_from_kafka_2_8_and_back() {
     move_in_and_back(KafkaRelease::V2_8);
 }
 
 #[test]
-#[ignore = "needs scripts/install-kafka --old; part of make soak"]
+#[ignore = "needs scripts/dev/install-kafka --old; part of make soak"]
 fn a_mirror_moves_in_from_kafka_3_9_and_back() {
     move_in_and_back(KafkaRelease::V3_9);
 }
 
 #[test]
-#[ignore = "needs scripts/install-kafka --old; part of make soak"]
+#[ignore = "needs scripts/dev/install-kafka --old; part of make soak"]
 fn a_mirror_moves_in_from_the_newest_kafka_and_back() {
     move_in_and_back(KafkaRelease::Newest);
 }
@@ -346,7 +346,7 @@ fn kafka_streams_counts_exactly_once_with_the_listed_rights() {
 }
 
 #[test]
-#[ignore = "needs scripts/install-kafka; part of make soak"]
+#[ignore = "needs scripts/dev/install-kafka; part of make soak"]
 fn kafka_connect_runs_a_source_exactly_once_with_the_listed_rights() {
     let test = "coming_from_kafka::connect";
     let Some(mut command) = KafkaTools::connect_worker(test) else { return };

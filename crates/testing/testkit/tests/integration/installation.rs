@@ -1,5 +1,5 @@
 //! Every way to install and start the program in docs/guides/install.md, run outside the checkout.
-//! scripts/test-release runs those that need the files of `make release`.
+//! scripts/dev/test-release runs those that need the files of `make release`.
 
 mod gate;
 
@@ -15,7 +15,7 @@ const PAGE: &str = "docs/guides/install.md";
 /// A shell's time limit is for scripts that wait, but compressing the program is seconds of pure computing, which a busy machine stretches
 /// without bound. So this gzip only stores. The test of a used clone, whose program is tiny, runs the real one.
 fn pack(shell: &Shell) {
-    let dist = repository().join("scripts/dist");
+    let dist = repository().join("scripts/dev/dist");
     let variables = [("DIST", dist.as_os_str()), ("THALWEG_BINARY", shell.program().as_os_str())];
     let commands = r#"
         umask 077
@@ -96,14 +96,14 @@ fn the_archive_has_nothing_that_a_user_has_left_in_the_clone() {
 #[test]
 fn a_release_is_refused_for_a_wrong_program_tag_or_folder() {
     let Some(shell) = Shell::open("the refusals of make release") else { return };
-    let trial = repository().join("scripts/test-release");
+    let trial = repository().join("scripts/dev/test-release");
     shell.run(r#""$TRIAL" refusals"#, &[("TRIAL", trial.as_os_str())]);
 }
 
 #[test]
 fn the_scripts_keep_choices_in_env_however_it_was_saved_and_need_no_tool_that_macos_lacks() {
     let Some(shell) = Shell::open("the choices of a Compose cluster") else { return };
-    // This stand-in for Docker has the image, and one gateway.
+    // This mock of Docker has the image, and one gateway.
     let trial = r#"
         cp -R "$SOURCE/scripts" .
         mkdir deploy

@@ -1,10 +1,10 @@
 //! Calls about groups, transactions, topics and configs, answered by a server of ours and by Apache Kafka: the same talk with both, word by word.
 //!
-//! `apache-kafka.txt` is that talk with the version that `scripts/install-kafka` fetches. To record it again, start a fresh broker with
+//! `apache-kafka.txt` is that talk with the version that `scripts/dev/install-kafka` fetches. To record it again, start a fresh broker with
 //! `node.id=1`, `broker.rack=/dc1/rack 2`, `offsets.topic.num.partitions=1`, `group.initial.rebalance.delay.ms=0`,
 //! `transaction.state.log.replication.factor=1`, `transaction.state.log.min.isr=1`, `group.consumer.assignment.interval.ms=0`,
 //! `group.consumer.assignor.offload.enable=false`, the same two for `group.share`, `share.coordinator.state.topic.replication.factor=1`
-//! and `share.coordinator.state.topic.min.isr=1`, and run `LIKENESS_KAFKA=HOST:PORT scripts/test thalweg-testkit -- likeness`.
+//! and `share.coordinator.state.topic.min.isr=1`, and run `LIKENESS_KAFKA=HOST:PORT scripts/dev/test thalweg-testkit -- likeness`.
 //! `ours.txt` has the lines that differ on purpose, and why.
 
 mod administration;

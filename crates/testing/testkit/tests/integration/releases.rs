@@ -29,7 +29,7 @@ fn kept(name: &str) -> PathBuf {
 /// The gate has only the last release, so a test that needs another one belongs to `make soak`.
 pub(crate) fn unpack_program(release: &str, folder: &Path) -> Option<PathBuf> {
     let test = format!("an upgrade from {release}");
-    let cure = format!("`scripts/build-old-releases {release}` builds the program");
+    let cure = format!("`scripts/dev/build-old-releases {release}` builds the program");
     let Some(programs) = std::env::var_os("THALWEG_RELEASES").filter(|it| !it.is_empty()) else {
         skip(&test, &format!("THALWEG_RELEASES is not set; {cure}"));
         return None;

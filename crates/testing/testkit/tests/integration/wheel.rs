@@ -14,7 +14,7 @@ fn the_wheel_gives_tests_servers_that_take_faults_and_leave_nothing() {
             return;
         }
     }
-    let mut command = Command::new(repository().join("scripts/test-samples"));
+    let mut command = Command::new(repository().join("scripts/dev/test-samples"));
     command.arg("--quick").env("THALWEG_BINARY", shell.program());
     let ended = finish(&mut command, b"");
     let report = String::from_utf8_lossy(&ended.stdout);

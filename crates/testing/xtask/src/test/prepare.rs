@@ -1,7 +1,7 @@
 //! Builds and installs what the tests of some packages need, and nothing else.
 //!
 //! A package lists its needs under `[package.metadata.tests]`: `server = true` if its tests start the `thalweg` program, and `clients`
-//! with names that `scripts/install-test-clients --only` takes.
+//! with names that `scripts/dev/install-test-clients --only` takes.
 
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
@@ -38,8 +38,10 @@ fn install_clients(root: &Path, packages: &[&Package]) {
     if names.is_empty() {
         return;
     }
-    let status =
-        Command::new(root.join("scripts/install-test-clients")).arg("--only").args(names).status();
+    let status = Command::new(root.join("scripts/dev/install-test-clients"))
+        .arg("--only")
+        .args(names)
+        .status();
     if !status.is_ok_and(|status| status.success()) {
         eprintln!("not every test client could be installed");
     }

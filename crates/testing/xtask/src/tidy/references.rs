@@ -79,7 +79,7 @@ mod tests {
     #[test]
     fn references_that_exist_pass() {
         let text = "[a](../../README.md#thalweg), [`b`](#installing), [c](https://example.com) make sense.\n\
-                    `make test`, `types/src/lib.rs`\n```sh\nscripts/test # make sure\n```\n";
+                    `make test`, `types/src/lib.rs`\n```sh\nscripts/dev/test # make sure\n```\n";
         assert_eq!(complaints(text), Vec::<String>::new());
     }
 

@@ -2,25 +2,19 @@
 
 use std::borrow::Borrow;
 use std::fmt;
-use std::ops::Deref;
 use std::sync::Arc;
 
 use thalweg_types::TopicName;
 
 /// UTF-8 text on the heap, shared by its clones. Its own copy, so that keeping a client id does not keep a megabyte of records.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(
+    Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default, derive_more::Deref, derive_more::Display,
+)]
+#[deref(forward)]
 pub struct KafkaString(Arc<str>);
 
 impl KafkaString {
     pub fn as_str(&self) -> &str {
-        &self.0
-    }
-}
-
-impl Deref for KafkaString {
-    type Target = str;
-
-    fn deref(&self) -> &str {
         &self.0
     }
 }
@@ -77,12 +71,6 @@ impl PartialEq<str> for KafkaString {
 impl PartialEq<&str> for KafkaString {
     fn eq(&self, other: &&str) -> bool {
         &*self.0 == *other
-    }
-}
-
-impl fmt::Display for KafkaString {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

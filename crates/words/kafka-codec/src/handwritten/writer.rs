@@ -68,7 +68,7 @@ impl Writer {
     }
 
     pub fn nullable_text(&mut self, text: Option<&str>) {
-        let text = text.map(|text| cut(text, TEXT_BYTES_MAX));
+        let text = text.map(|text| &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]);
         match (self.flexible, text) {
             (true, None) => self.unsigned_varint(0),
             (true, Some(text)) => self.unsigned_varint(text.len() + 1),
@@ -136,13 +136,4 @@ impl Writer {
         write(&mut writer);
         writer.finish()
     }
-}
-
-/// The longest beginning of `text` that has at most `bytes_max` bytes.
-fn cut(text: &str, bytes_max: usize) -> &str {
-    let mut end = text.len().min(bytes_max);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    &text[..end]
 }

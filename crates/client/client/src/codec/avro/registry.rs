@@ -50,8 +50,9 @@ struct Schemas {
 }
 
 /// The settings of a [`SchemaRegistry`].
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 #[must_use]
+#[debug("SchemaRegistryBuilder {{ settings: {settings:?}, .. }}")]
 pub struct SchemaRegistryBuilder {
     url: String,
     settings: RegistrySettings,
@@ -275,14 +276,6 @@ impl fmt::Debug for SchemaRegistry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let address = &self.0.endpoint.address;
         f.debug_struct("SchemaRegistry").field("address", address).finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for SchemaRegistryBuilder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SchemaRegistryBuilder")
-            .field("settings", &self.settings)
-            .finish_non_exhaustive()
     }
 }
 

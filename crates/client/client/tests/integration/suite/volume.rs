@@ -29,7 +29,7 @@ const RUN_LENGTH: u64 = 4_096;
 const RUNS_OPEN_MAX: usize = 64;
 
 #[test]
-#[ignore = "sized by THALWEG_CLIENT_RECORDS; part of scripts/soak"]
+#[ignore = "sized by THALWEG_CLIENT_RECORDS; part of scripts/dev/soak"]
 fn every_record_survives_broker_kills_once_and_in_order() {
     let wanted =
         std::env::var("THALWEG_CLIENT_RECORDS").map_or(RECORDS_DEFAULT, |it| it.parse().unwrap());

@@ -18,7 +18,7 @@ fn generated_pairs_get_the_answers_of_java() {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     let jars = package.join("../../../target/clients/avro");
     if !jars.join(".installed").exists() {
-        let message = "Java's Avro is missing; install it with scripts/install-test-clients";
+        let message = "Java's Avro is missing; install it with scripts/dev/install-test-clients";
         assert_ne!(std::env::var("CI").as_deref(), Ok("true"), "{message}");
         // The line of `testkit/src/skip.rs`. Depending on that crate would make these tests build all of gRPC.
         let line = format!("\nskipped: {}: {message}\n", std::thread::current().name().unwrap());

@@ -161,7 +161,7 @@ impl Bench {
     pub(crate) fn handshake(&self, node: i32, end: i64) -> Handshake {
         let last = Offset(end - 1);
         Handshake {
-            marks: Some(Marks::NONE),
+            marks: Marks::NONE,
             node: NodeId(node),
             broker_epoch: session(node),
             dir_id: dir(node),

@@ -26,7 +26,7 @@ fn leading(marks: Marks) -> Bench {
 /// What the leader requires of a follower that ends at `log_end`. `None` if it accepts the follower.
 fn required(leader: Marks, follower: Marks, log_end: i64) -> Option<Adoption> {
     let mut bench = leading(leader);
-    match bench.ask(&Handshake { marks: Some(follower), ..bench.handshake(2, log_end) }) {
+    match bench.ask(&Handshake { marks: follower, ..bench.handshake(2, log_end) }) {
         Verdict::Accepted { .. } => None,
         Verdict::Compacted(adoption) => {
             assert!(bench.replica.next_push(NodeId(2)).is_none(), "it has no session yet");
@@ -106,16 +106,6 @@ fn histories_are_compared_before_marks() {
     assert!(matches!(bench.ask(&diverging), Verdict::Diverging { .. }));
 }
 
-/// Release 0.1.0 would not understand the verdict.
-#[test]
-fn a_handshake_without_marks_is_never_asked_to_adopt_any() {
-    let mut bench = leading(Marks { rebased_in: EPOCH, ..marks(8, 0) });
-    let old = Handshake { marks: None, ..bench.handshake(2, 4) };
-    assert!(matches!(bench.ask(&old), Verdict::Accepted { .. }));
-    let cursor = bench.replica.next_push(NodeId(2)).expect("it lacks records");
-    assert!(!cursor.is_outdated(&bench.marks));
-}
-
 #[test]
 fn a_cursor_is_outdated_if_the_marks_changed_and_it_is_below_the_cleaned_end() {
     let mut bench = leading(marks(4, 0));
@@ -172,7 +162,7 @@ fn a_follower_asks_again_with_the_adopted_marks_once_they_are_stored() {
     let restart = Adoption::Restart { at: Offset(0), marks: marks(20, 15) };
     for (adoption, stored, log_end) in [(extend, marks(20, 0), 10), (restart, marks(20, 15), 0)] {
         let (mut bench, handshake) = cleaned_follower(None);
-        assert_eq!(handshake.marks, Some(marks(8, 0)));
+        assert_eq!(handshake.marks, marks(8, 0));
         assert_eq!(
             bench.answer(&handshake, Verdict::Compacted(adoption)),
             [Action::Adopt(adoption)]
@@ -180,7 +170,7 @@ fn a_follower_asks_again_with_the_adopted_marks_once_they_are_stored() {
         assert_eq!(bench.wait(100 * RETRY_MS), []);
         bench.marks = stored;
         let again = handshake_in(&bench.cut(log_end));
-        assert_eq!((again.marks, again.log_end), (Some(stored), Offset(log_end)));
+        assert_eq!((again.marks, again.log_end), (stored, Offset(log_end)));
     }
 }
 

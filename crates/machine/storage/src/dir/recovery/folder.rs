@@ -29,20 +29,12 @@ use crate::replay::Replay;
 use crate::segment::{Segment, Trace, Window};
 use crate::swap;
 
-#[derive(Debug)]
+#[derive(Debug, derive_more::From)]
 pub(super) enum FolderError {
     /// What is in the folder contradicts itself or the checkpoint.
-    Damaged {
-        id: Option<TopicIdPartition>,
-        reason: String,
-    },
+    Damaged { id: Option<TopicIdPartition>, reason: String },
+    #[from]
     Io(io::Error),
-}
-
-impl From<io::Error> for FolderError {
-    fn from(error: io::Error) -> Self {
-        Self::Io(error)
-    }
 }
 
 impl FolderError {

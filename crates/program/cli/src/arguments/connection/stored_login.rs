@@ -8,8 +8,8 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
+use std::thread;
 use std::time::{Duration, SystemTime};
-use std::{fmt, thread};
 
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -60,7 +60,8 @@ pub(crate) struct Stored {
 }
 
 /// A token that a thread keeps valid until the process ends.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Renewed")]
 pub(crate) struct Renewed(Arc<Mutex<Stored>>);
 
 impl Account {
@@ -272,12 +273,6 @@ impl Renewed {
 
     pub(crate) fn is_valid(&self) -> bool {
         self.0.lock().used() < 1.0
-    }
-}
-
-impl fmt::Debug for Renewed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Renewed").finish_non_exhaustive()
     }
 }
 

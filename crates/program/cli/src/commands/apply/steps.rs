@@ -1,7 +1,9 @@
 //! The call behind each step of a plan.
 
+use std::iter::repeat;
 use std::time::Duration;
 
+use backon::Retryable as _;
 use thalweg_metadata_core::access::{Membership, QuotaEntity};
 use thalweg_metadata_feed::rights::from_rule;
 use thalweg_proto::admin::v1 as admin;
@@ -72,14 +74,8 @@ pub(super) async fn take(
 
 /// A quota slows the run, but must not end it. A throttled call has changed nothing.
 async fn patiently(server: &Server, step: &Step, terms: Terms) -> Result<(), Failure> {
-    loop {
-        match call(server, step, terms).await {
-            Err(failure) if failure.is(ErrorCode::ThrottlingQuotaExceeded) => {
-                tokio::time::sleep(THROTTLED_PAUSE).await;
-            }
-            outcome => return outcome,
-        }
-    }
+    let is_throttled = |failure: &Failure| failure.is(ErrorCode::ThrottlingQuotaExceeded);
+    (|| call(server, step, terms)).retry(repeat(THROTTLED_PAUSE)).when(is_throttled).await
 }
 
 async fn call(server: &Server, step: &Step, terms: Terms) -> Result<(), Failure> {

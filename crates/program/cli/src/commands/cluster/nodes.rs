@@ -126,9 +126,7 @@ fn state(node: &proto::Node) -> &str {
 
 pub(super) async fn quorum(server: &Server, format: OutputFormat) -> Result<(), Failure> {
     let request = proto::DescribeQuorumRequest {};
-    let response =
-        server.admin().describe_quorum(request).await.map_err(|status| server.failed(status))?;
-    let quorum = response.into_inner();
+    let quorum = server.answer(server.admin().describe_quorum(request).await)?;
     let role = |member: &proto::QuorumMember| match member {
         _ if quorum.leader_id == Some(member.controller_id) => "active",
         _ if member.voter => "voter",

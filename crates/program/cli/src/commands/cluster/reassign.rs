@@ -116,9 +116,8 @@ pub(super) async fn begin(
     let mut results = Vec::with_capacity(moves.len());
     for some in moves.chunks(MOVES_PER_CALL) {
         let request = proto::ReassignRequest { reassignments: some.to_vec() };
-        let response =
-            server.admin().reassign(request).await.map_err(|status| server.failed(status))?;
-        results.extend(response.into_inner().results);
+        let response = server.answer(server.admin().reassign(request).await)?;
+        results.extend(response.results);
     }
     Ok(results)
 }
@@ -249,9 +248,8 @@ fn bar(total: usize) -> ProgressBar {
 
 pub(super) async fn ongoing(server: &Server) -> Result<Vec<proto::OngoingReassignment>, Failure> {
     let request = proto::ListReassignmentsRequest { partitions: Vec::new() };
-    let response =
-        server.admin().list_reassignments(request).await.map_err(|status| server.failed(status))?;
-    Ok(response.into_inner().reassignments)
+    let response = server.answer(server.admin().list_reassignments(request).await)?;
+    Ok(response.reassignments)
 }
 
 pub(super) async fn list(server: &Server, format: OutputFormat) -> Result<(), Failure> {

@@ -16,8 +16,8 @@ use crate::pipes::Stdout;
 pub(super) async fn run(server: &Server, arguments: Recover) -> Result<(), Failure> {
     let Recover { execute, without, accept_data_loss, output } = arguments;
     let request = proto::RecoverRequest { execute, without, accept_data_loss };
-    let response = server.admin().recover(request).await.map_err(|status| server.failed(status))?;
-    let recovery = response.into_inner().recovery;
+    let response = server.answer(server.admin().recover(request).await)?;
+    let recovery = response.recovery;
     if output.format == OutputFormat::Json {
         let executed = execute && recovery.is_some();
         let facts = json!({ "executed": executed, "recovery": recovery.as_ref().map(facts) });

@@ -72,9 +72,8 @@ pub(super) async fn stop(server: &Server, node_id: i32, time_max: Duration) -> R
 /// The session that was asked to end.
 async fn ask(server: &Server, node_id: i32) -> Result<i64, Failure> {
     let request = proto::ShutDownBrokerRequest { node_id };
-    let response =
-        server.admin().shut_down_broker(request).await.map_err(|status| server.failed(status))?;
-    Ok(response.into_inner().broker_epoch)
+    let response = server.answer(server.admin().shut_down_broker(request).await)?;
+    Ok(response.broker_epoch)
 }
 
 pub(super) async fn unregister(

@@ -91,11 +91,15 @@ enum Kind {
 }
 
 /// One owner of configs.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum Resource {
+    #[display("topic {_0}")]
     Topic(TopicName),
+    #[display("group {_0}")]
     Group(String),
+    #[display("broker {_0}")]
     Broker(i32),
+    #[display("all brokers")]
     AllBrokers,
 }
 
@@ -164,16 +168,5 @@ fn named(kind: Kind, name: &str) -> Result<Resource, String> {
             _ => Err(format!("{name:?} is not a broker id, such as 1")),
         },
         Kind::Cluster => Ok(Resource::AllBrokers),
-    }
-}
-
-impl std::fmt::Display for Resource {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Topic(name) => write!(f, "topic {name}"),
-            Self::Group(name) => write!(f, "group {name}"),
-            Self::Broker(id) => write!(f, "broker {id}"),
-            Self::AllBrokers => f.write_str("all brokers"),
-        }
     }
 }

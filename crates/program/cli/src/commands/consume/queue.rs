@@ -1,8 +1,7 @@
 //! Working in a share group: a record is accepted once it is written out.
 
 use thalweg_proto::queue::v1 as proto;
-use thalweg_proto::queue::v1::queue_client::QueueClient;
-use thalweg_rpc::{CLIENT_ID_HEADER, Error, MESSAGE_BYTES_MAX};
+use thalweg_rpc::{CLIENT_ID_HEADER, Error};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -78,8 +77,7 @@ impl Stream {
             requests.send(proto::ReceiveRequest { message: Some(Message::Start(start.clone())) });
         let mut call = tonic::Request::new(UnboundedReceiverStream::new(sent));
         call.metadata_mut().insert(CLIENT_ID_HEADER, MetadataValue::from_static(super::CLIENT_ID));
-        let mut client =
-            QueueClient::new(server.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let mut client = server.queue();
         Ok(Self { responses: client.receive(call).await?.into_inner(), requests })
     }
 

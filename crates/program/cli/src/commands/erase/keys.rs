@@ -7,7 +7,6 @@ use thalweg_notation::Key;
 use thalweg_proto::common::v1::Header;
 use thalweg_proto::consumer::v1::Record;
 use thalweg_proto::producer::v1 as proto;
-use thalweg_proto::producer::v1::producer_client::ProducerClient;
 use thalweg_types::{ErrorCode, TopicName};
 
 use super::arguments::Erase;
@@ -165,7 +164,7 @@ impl Found {
                     payload: Some(proto::produce_request::Payload::Records(records)),
                     ..Default::default()
                 };
-                server.answer(ProducerClient::new(server.channel()).produce(request).await)?;
+                server.answer(server.producer().produce(request).await)?;
             }
         }
         Ok(())

@@ -6,8 +6,6 @@ use std::path::Path;
 
 use thalweg_doctor::View;
 use thalweg_proto::consumer::v1::CommittedOffsetsRequest;
-use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
-use thalweg_rpc::MESSAGE_BYTES_MAX;
 use thalweg_types::TopicName;
 
 use super::names;
@@ -40,8 +38,7 @@ pub(super) async fn of_group(server: &Server, group: &str) -> Result<(Offsets, V
     let group_id = group.to_owned();
     let request =
         CommittedOffsetsRequest { group_id, partitions: Vec::new(), require_stable: true };
-    let mut client =
-        ConsumerClient::new(server.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let mut client = server.consumer();
     let (mut offsets, group) = (Offsets::new(), names::shown(group));
     let committed = server.answer(client.committed_offsets(request).await)?;
     let view = View::of(committed.filtered);

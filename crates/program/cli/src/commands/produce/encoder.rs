@@ -13,7 +13,7 @@ use thalweg_types::Timestamp;
 use tokio::runtime::Handle;
 
 use super::arguments::Produce;
-use super::outlet::{Line, Sink, Stopped};
+use super::outlet::{InputRecord, Sink, Stopped};
 use crate::arguments::values::Bootstrap;
 use crate::client::{Failure, Server};
 
@@ -80,8 +80,12 @@ impl Encoder {
         }))
     }
 
-    pub(super) fn push(&mut self, line: &Line<'_>, outlet: &mut dyn Sink) -> Result<(), Stopped> {
-        let Line { number, input_bytes, partition, timestamp, key, value, headers } = *line;
+    pub(super) fn push(
+        &mut self,
+        line: &InputRecord<'_>,
+        outlet: &mut dyn Sink,
+    ) -> Result<(), Stopped> {
+        let InputRecord { number, input_bytes, partition, timestamp, key, value, headers } = *line;
         let parts = [key, value];
         if self
             .requests
@@ -122,7 +126,7 @@ impl Encoder {
                 .iter()
                 .map(|(name, value)| Header { name, value: value.as_deref() })
                 .collect();
-            let line = Line {
+            let line = InputRecord {
                 number,
                 input_bytes,
                 partition,

@@ -18,7 +18,7 @@ const RUNS_AHEAD_MAX: usize = 256;
 
 /// A line of the input, as the record that it stands for.
 #[derive(Debug, Default, Clone, Copy)]
-pub(super) struct Line<'a> {
+pub(super) struct InputRecord<'a> {
     pub(super) number: u64,
     pub(super) input_bytes: u64,
     /// Set only with `--keep-partitions`.
@@ -50,7 +50,7 @@ pub(super) enum Stopped {
 
 /// Takes the records of the input.
 pub(super) trait Sink {
-    fn push(&mut self, line: &Line<'_>) -> Result<(), Stopped>;
+    fn push(&mut self, line: &InputRecord<'_>) -> Result<(), Stopped>;
 
     /// The input has paused or ended.
     fn flush(&mut self) -> Result<(), Stopped>;
@@ -65,7 +65,7 @@ pub(super) struct Outlet {
     runs: mpsc::Sender<Vec<Taken>>,
 }
 
-impl Line<'_> {
+impl InputRecord<'_> {
     /// Of the key, the value and the headers.
     pub(super) fn content_bytes(&self) -> usize {
         let headers = self.headers.iter().flat_map(|header| [Some(header.name), header.value]);
@@ -104,7 +104,7 @@ impl Outlet {
 
 impl Sink for Outlet {
     /// Blocks while the producer's memory is full.
-    fn push(&mut self, line: &Line<'_>) -> Result<(), Stopped> {
+    fn push(&mut self, line: &InputRecord<'_>) -> Result<(), Stopped> {
         let topic = &self.topic;
         let partition = self.placement.partition_for(line);
         let record = || {

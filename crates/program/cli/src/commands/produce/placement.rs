@@ -4,7 +4,7 @@
 use crc_fast::CrcAlgorithm;
 
 use super::arguments::{Partitioner, Produce};
-use super::outlet::Line;
+use super::outlet::InputRecord;
 
 /// What a batch adds to each record, and to each of its headers. It is a little more than usual, so that a turn fits into one batch.
 const OVERHEAD_BYTES: usize = 14;
@@ -32,7 +32,7 @@ impl Placement {
     }
 
     /// `None` leaves the choice to the producer, which hashes keys as Java does.
-    pub(super) fn partition_for(&mut self, line: &Line<'_>) -> Option<i32> {
+    pub(super) fn partition_for(&mut self, line: &InputRecord<'_>) -> Option<i32> {
         if let Some(partition) = self.fixed.or(line.partition) {
             return Some(partition);
         }
@@ -53,7 +53,7 @@ impl Placement {
         }
     }
 
-    fn take_turn(&mut self, line: &Line<'_>) -> u32 {
+    fn take_turn(&mut self, line: &InputRecord<'_>) -> u32 {
         let bytes = line.content_bytes() + OVERHEAD_BYTES * (1 + line.headers.len());
         if self.turn_bytes + bytes > self.batch_bytes {
             self.end_turn();

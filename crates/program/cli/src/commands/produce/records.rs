@@ -11,7 +11,7 @@ use super::csv::Csv;
 use super::documents::{self, Document};
 use super::dumps;
 use super::encoder::Encoder;
-use super::outlet::{Line, Sink, Stopped};
+use super::outlet::{InputRecord, Sink, Stopped};
 use super::text::{self, Text};
 use super::timestamps::Timestamps;
 use super::warnings::Warnings;
@@ -142,13 +142,13 @@ impl<'a> Records<'a> {
                 }
             },
         };
-        self.send(Line { key, value, ..Line::default() })
+        self.send(InputRecord { key, value, ..InputRecord::default() })
     }
 
     fn send_json(&mut self, value: &[u8]) -> Result<(), Stopped> {
         let Some(field) = &self.arguments.key_field else { return self.send_plain(value) };
         let key = documents::key_in(value, field).map_err(Stopped::BadLine)?;
-        self.send(Line { key: Some(&key), value: Some(value), ..Line::default() })
+        self.send(InputRecord { key: Some(&key), value: Some(value), ..InputRecord::default() })
     }
 
     fn send_dumped(&mut self, (parsed, named): (Parsed<'_>, Option<i32>)) -> Result<(), Stopped> {
@@ -159,7 +159,14 @@ impl<'a> Records<'a> {
         let partition = self.kept(named).map_err(Stopped::BadLine)?;
         let headers = headers.iter().map(|(name, value)| Header { name, value: value.as_deref() });
         let (key, value, headers) = (key.as_deref(), value.as_deref(), &Vec::from_iter(headers));
-        self.send(Line { partition, timestamp, key, value, headers, ..Line::default() })
+        self.send(InputRecord {
+            partition,
+            timestamp,
+            key,
+            value,
+            headers,
+            ..InputRecord::default()
+        })
     }
 
     /// The partition that a record names, if it is to be kept.
@@ -186,14 +193,14 @@ impl<'a> Records<'a> {
     }
 
     /// Adds the record's place in the input, and the headers of `--header` after its own.
-    fn send(&mut self, line: Line<'_>) -> Result<(), Stopped> {
+    fn send(&mut self, line: InputRecord<'_>) -> Result<(), Stopped> {
         let common = self.arguments.headers.iter().map(|header| Header {
             name: header.name.as_bytes(),
             value: Some(header.value.as_bytes()),
         });
         let headers = &Vec::from_iter(line.headers.iter().copied().chain(common));
         let input_bytes = std::mem::take(&mut self.input_bytes);
-        let line = Line { number: self.line_number, input_bytes, headers, ..line };
+        let line = InputRecord { number: self.line_number, input_bytes, headers, ..line };
         match &mut self.encoder {
             Some(encoder) => encoder.push(&line, self.sink),
             None => self.sink.push(&line),
@@ -204,11 +211,11 @@ impl<'a> Records<'a> {
 /// Negative if the field is not a partition's number. The search spares most lines without the field a second parse.
 fn partition_in(line: &[u8]) -> Option<i32> {
     #[derive(Deserialize)]
-    struct Place {
+    struct WithPartition {
         partition: Option<Value>,
     }
     memmem::find(line, br#""partition""#)?;
-    let named = serde_json::from_slice::<Place>(line).ok()?.partition?;
+    let named = serde_json::from_slice::<WithPartition>(line).ok()?.partition?;
     Some(serde_json::from_value(named).unwrap_or(-1))
 }
 

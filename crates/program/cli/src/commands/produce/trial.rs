@@ -8,16 +8,15 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use thalweg_proto::common::v1::{Compression, Header};
 use thalweg_proto::producer::v1::produce_request::Payload;
-use thalweg_proto::producer::v1::producer_client::ProducerClient;
 use thalweg_proto::producer::v1::{self as proto, ProduceRequest};
-use thalweg_rpc::{Error, MESSAGE_BYTES_MAX};
+use thalweg_rpc::Error;
 use thalweg_schema::framing::{Framed, Part, SchemaId};
 use thalweg_types::{CompressionType, ErrorCode};
 
 use super::arguments::Produce;
 use super::encoder::Encoder;
 use super::lines::{self, Input};
-use super::outlet::{Line, Sink, Stopped};
+use super::outlet::{InputRecord, Sink, Stopped};
 use super::records::Records;
 use super::warnings::Warnings;
 use crate::client::{Failure, Server};
@@ -57,8 +56,7 @@ impl Trial {
 
     /// Fails if the topic refuses one of the samples.
     pub(super) async fn offer(self, server: &Server, arguments: &Produce) -> Result<(), Failure> {
-        let mut client =
-            ProducerClient::new(server.channel()).max_encoding_message_size(MESSAGE_BYTES_MAX);
+        let mut client = server.producer();
         let compression = match arguments.compression {
             CompressionType::None => Compression::None,
             CompressionType::Gzip => Compression::Gzip,
@@ -93,7 +91,7 @@ impl Trial {
 }
 
 impl Sink for Trial {
-    fn push(&mut self, line: &Line<'_>) -> Result<(), Stopped> {
+    fn push(&mut self, line: &InputRecord<'_>) -> Result<(), Stopped> {
         self.record_count += 1;
         let place = self.record_count;
         let time = line.timestamp.map(|it| it.0).filter(|ms| *ms >= 0);
@@ -133,7 +131,7 @@ impl Sink for Trial {
     }
 }
 
-fn record(line: &Line<'_>) -> proto::Record {
+fn record(line: &InputRecord<'_>) -> proto::Record {
     let header = |header: &thalweg_client::Header<'_>| Header {
         key: String::from_utf8_lossy(header.name).into_owned(),
         value: header.value.map(Bytes::copy_from_slice),

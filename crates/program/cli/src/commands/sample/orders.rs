@@ -7,7 +7,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use thalweg_proto::producer::v1::produce_request::Payload;
-use thalweg_proto::producer::v1::producer_client::ProducerClient;
 use thalweg_proto::producer::v1::{ProduceRequest, Record, Records};
 use thalweg_proto::registry::v1::EncodeJsonRequest;
 use tokio::time::timeout;
@@ -127,6 +126,6 @@ async fn produce(
         payload: Some(Payload::Records(Records { records })),
         ..Default::default()
     };
-    server.answer(ProducerClient::new(server.channel()).produce(request).await)?;
+    server.answer(server.producer().produce(request).await)?;
     Ok(())
 }

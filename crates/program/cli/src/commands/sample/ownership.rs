@@ -3,8 +3,6 @@
 //! A topic gets its mark in the call that creates it, so no interruption leaves one unmarked. The schema has a mark in its text. A group
 //! can carry no mark, and is the sample's if it reads nothing but the sample's topic.
 
-use std::fmt;
-
 use thalweg_metadata_core::config::SCHEMA_SUBJECTS_CONFIG;
 use thalweg_proto::admin::v1::{GroupLag, GroupType};
 use thalweg_proto::registry::v1::ListVersionsRequest;
@@ -29,11 +27,15 @@ pub(super) const THINGS: [Thing; 6] = [
     Thing::Topic(LETTERS),
 ];
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub(super) enum Thing {
+    #[display("topic {_0}")]
     Topic(&'static str),
+    #[display("group {GROUP}")]
     Group,
+    #[display("queue {QUEUE}")]
     Queue,
+    #[display("subject {SUBJECT}")]
     Subject,
 }
 
@@ -61,17 +63,6 @@ impl Thing {
                 "{self} was not made by `thalweg sample`, which needs that name and leaves it unchanged"
             ))),
             Owner::Nobody | Owner::Sample => Ok(()),
-        }
-    }
-}
-
-impl fmt::Display for Thing {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Topic(name) => write!(f, "topic {name}"),
-            Self::Group => write!(f, "group {GROUP}"),
-            Self::Queue => write!(f, "queue {QUEUE}"),
-            Self::Subject => write!(f, "subject {SUBJECT}"),
         }
     }
 }

@@ -8,12 +8,11 @@ use thalweg_proto::consumer::v1::subscribe_response::Message as Told;
 use thalweg_proto::consumer::v1::{
     OffsetReset, PartitionPosition, PartitionPositions, SubscribeRequest, SubscribeStart,
 };
-use thalweg_proto::queue::v1::queue_client::QueueClient;
 use thalweg_proto::queue::v1::receive_request::Message;
 use thalweg_proto::queue::v1::{
     Delivery, ReceiveRequest, ReceiveStart, Settlement, Settlements, Verdict,
 };
-use thalweg_rpc::{CLIENT_ID_HEADER, MESSAGE_BYTES_MAX};
+use thalweg_rpc::CLIENT_ID_HEADER;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Request;
@@ -74,7 +73,7 @@ pub(super) async fn mail(server: &Server, stopping: &Stopping) -> Result<(), Fai
         ..Default::default()
     };
     let (send, call) = call(ReceiveRequest { message: Some(Message::Start(start)) }, stopping);
-    let mut queue = QueueClient::new(server.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let mut queue = server.queue();
     let mut responses = server.answer(queue.receive(call).await)?;
     while let Some(response) = responses.message().await.map_err(|status| server.failed(status))? {
         if !response.deliveries.is_empty() {

@@ -8,7 +8,6 @@ use futures_util::future::join_all;
 use serde_json::json;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::common::v1::IsolationLevel;
-use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_proto::consumer::v1::{ListOffsetsRequest, OffsetQuery, OffsetSpec};
 use thalweg_rpc::Error;
 use thalweg_types::TopicName;
@@ -58,9 +57,8 @@ pub(super) async fn run(
         names: names.iter().map(ToString::to_string).collect(),
         topic_ids: Vec::new(),
     };
-    let response =
-        server.admin().describe_topics(request).await.map_err(|status| server.failed(status))?;
-    let topics = response.into_inner().topics;
+    let response = server.answer(server.admin().describe_topics(request).await)?;
+    let topics = response.topics;
     let asked = topics.len();
     let mut known = Vec::new();
     for mut topic in topics {
@@ -197,7 +195,7 @@ async fn offsets(
     let ask = async |queries: &[OffsetQuery]| {
         let isolation_level = IsolationLevel::ReadUncommitted.into();
         let request = ListOffsetsRequest { queries: queries.to_vec(), isolation_level };
-        let mut client = ConsumerClient::new(server.channel());
+        let mut client = server.consumer();
         Some(
             timeout(BROKERS_WAIT_MAX, client.list_offsets(request))
                 .await

@@ -15,18 +15,9 @@ use crate::output;
 pub(crate) async fn listed(
     server: &Server,
 ) -> Result<(Vec<proto::RestorableTopic>, View), Failure> {
-    let (mut topics, mut page_token, mut view) = (Vec::new(), String::new(), View::Whole);
-    loop {
-        let request =
-            proto::ListDeletedTopicsRequest { page_size: PAGE, page_token: page_token.clone() };
-        let page = server.answer(server.admin().list_deleted_topics(request).await)?;
-        topics.extend(page.topics);
-        view.add(page.filtered);
-        if page.next_page_token <= page_token {
-            break;
-        }
-        page_token = page.next_page_token;
-    }
+    let request = proto::ListDeletedTopicsRequest { page_size: PAGE, page_token: String::new() };
+    let all = server.answer(server.all_deleted_topics(request).await)?;
+    let (mut topics, view) = (all.topics, View::of(all.filtered));
     topics.sort_by(|one, other| {
         one.name.cmp(&other.name).then(other.deleted_at_ms.cmp(&one.deleted_at_ms))
     });

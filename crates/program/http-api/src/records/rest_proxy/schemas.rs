@@ -34,7 +34,7 @@ pub(super) async fn versions(
                 let schema = Some(schema);
                 let request =
                     proto::RegisterSchemaRequest { subject, schema, ..Default::default() };
-                gateway.registry().register_schema(request).await?.into_inner().version
+                gateway.clients().registry().register_schema(request).await?.into_inner().version
             }
         };
     }
@@ -48,7 +48,7 @@ async fn of_id(
     id: i32,
 ) -> Result<proto::SubjectVersion, Problem> {
     let request = proto::GetSchemaRequest { id, with_uses: true, ..Default::default() };
-    let found = gateway.registry().get_schema(request).await?.into_inner();
+    let found = gateway.clients().registry().get_schema(request).await?.into_inner();
     let schema = found.schema.unwrap_or_default();
     if schema.format != format {
         let message = format!("schema {id} is {}, but Content-Type says {format}", schema.format);
@@ -82,7 +82,8 @@ async fn check_readable(gateway: &Gateway, schema: proto::Schema) -> Result<(), 
                 with_schemas: true,
                 ..Default::default()
             };
-            let listed = gateway.registry().list_versions(request).await?.into_inner().versions;
+            let listed =
+                gateway.clients().registry().list_versions(request).await?.into_inner().versions;
             pending.extend(listed.into_iter().filter_map(|version| version.schema));
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_rpc::{Deadline, Error};
+use thalweg_rpc::{Deadline, Error, Setback};
 use thalweg_types::ErrorCode;
 use tokio::time::Instant;
 
@@ -85,16 +85,7 @@ impl Commit {
 
 /// Whether the error is transient, so that the next commit retries: the coordinator is moving, or the member's epoch is out of date.
 fn passes(error: &Error) -> bool {
-    error.retriable
-        || matches!(
-            error.code,
-            ErrorCode::RequestTimedOut
-                | ErrorCode::StaleMemberEpoch
-                | ErrorCode::FencedMemberEpoch
-                | ErrorCode::UnknownMemberId
-                | ErrorCode::IllegalGeneration
-                | ErrorCode::RebalanceInProgress
-        )
+    error.retriable || error.is_setback(&[Setback::Silent, Setback::Rebalance])
 }
 
 /// Whether the same member can commit in a moment: another coordinator takes over, or its new epoch is on the way.

@@ -25,7 +25,7 @@ import org.junit.platform.launcher.TestIdentifier;
 import org.junit.platform.launcher.core.LauncherDiscoveryRequestBuilder;
 import org.junit.platform.launcher.core.LauncherFactory;
 
-/** One worker of scripts/test-kafka-suite. It runs each test method that no other worker has taken, and writes a file of outcomes for it. */
+/** One worker of scripts/dev/test-kafka-suite. It runs each test method that no other worker has taken, and writes a file of outcomes for it. */
 public final class Suite {
     private Suite() {}
 

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Only names the jars of grpc-java, which scripts/install-test-clients fetches. -->
+<!-- Only names the jars of grpc-java, which scripts/dev/install-test-clients fetches. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>thalweg.testkit</groupId>

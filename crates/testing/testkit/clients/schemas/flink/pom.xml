@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Names Flink's format for a schema registry, which holds Confluent's Java client; scripts/install-test-clients has Maven fetch it. -->
+<!-- Names Flink's format for a schema registry, which holds Confluent's Java client; scripts/dev/install-test-clients has Maven fetch it. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>thalweg</groupId>

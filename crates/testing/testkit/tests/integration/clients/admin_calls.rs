@@ -67,7 +67,7 @@ fn go_library(library: &str, entry: Party) {
     let test = format!("admin calls of {library}");
     let program = repository().join("target/clients/admin-go");
     if !program.exists() {
-        return skip(&test, "no Go admin clients: run scripts/install-test-clients --old");
+        return skip(&test, "no Go admin clients: run scripts/dev/install-test-clients --old");
     }
     let Some(target) = Target::start(&test, entry) else { return };
     // Leaves a level that Sarama can raise.

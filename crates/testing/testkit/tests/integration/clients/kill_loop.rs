@@ -1,4 +1,4 @@
-//! kill -9 under producers that were promised their records are safe, over both protocols at once. `scripts/kill-loop` does more rounds.
+//! kill -9 under producers that were promised their records are safe, over both protocols at once. `scripts/dev/kill-loop` does more rounds.
 
 use thalweg_testkit::{Client, Library, Server, kill_loop};
 

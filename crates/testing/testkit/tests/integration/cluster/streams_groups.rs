@@ -59,7 +59,7 @@ fn prepare(test: &str) -> Option<(Smoke, Cluster)> {
     let testkit = Path::new(env!("CARGO_MANIFEST_DIR"));
     let jars = testkit.join("../../../target/kafka/suite");
     if !jars.is_dir() {
-        skip(test, "Kafka's tests are missing: run scripts/install-kafka --suite");
+        skip(test, "Kafka's tests are missing: run scripts/dev/install-kafka --suite");
         return None;
     }
     let smoke =

@@ -29,7 +29,7 @@ fn every_client_reads_a_log_full_of_holes() {
 }
 
 #[test]
-#[ignore = "needs scripts/install-test-clients --old; part of make soak"]
+#[ignore = "needs scripts/dev/install-test-clients --old; part of make soak"]
 fn old_clients_read_a_log_full_of_holes() {
     let test = "old clients read a compacted log";
     let Some(holes) = Holes::make(test) else { return };

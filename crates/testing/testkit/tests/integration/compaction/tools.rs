@@ -38,7 +38,7 @@ fn the_command_line_works_on_a_log_full_of_holes() {
 }
 
 #[test]
-#[ignore = "needs scripts/install-kafka; part of make soak"]
+#[ignore = "needs scripts/dev/install-kafka; part of make soak"]
 fn apache_kafka_dumps_a_log_full_of_holes() {
     let test = "DumpLogSegments on a compacted log";
     let Some(tools) = KafkaTools::find(test) else { return };

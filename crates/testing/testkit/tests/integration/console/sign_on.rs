@@ -34,7 +34,7 @@ const DEX_PASSWORD_HASH: &str = "$2a$10$QW9Iiz9ILaFuFIHz0iCdL.JNCeufQZVgUK6IJXsH
 fn installed(path: &str, test: &str) -> Option<PathBuf> {
     let found = Some(clients_directory().join(path)).filter(|path| path.exists());
     if found.is_none() {
-        skip(test, &format!("no {path}: run scripts/install-test-clients --old"));
+        skip(test, &format!("no {path}: run scripts/dev/install-test-clients --old"));
     }
     found
 }

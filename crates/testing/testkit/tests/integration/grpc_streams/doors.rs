@@ -35,7 +35,7 @@ impl Way {
         let is_missing = matches!(self, Self::Nginx | Self::Haproxy)
             && !clients_directory().join(&name).exists();
         if is_missing {
-            skip(TEST, &format!("no {name}: run scripts/install-test-clients"));
+            skip(TEST, &format!("no {name}: run scripts/dev/install-test-clients"));
         }
         !is_missing
     }

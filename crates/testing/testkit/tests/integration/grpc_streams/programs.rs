@@ -33,7 +33,10 @@ impl Program {
         };
         let is_there = clients_directory().join(file).exists();
         if !is_there {
-            skip(TEST, &format!("no program in {self:?}: run scripts/install-test-clients{flag}"));
+            skip(
+                TEST,
+                &format!("no program in {self:?}: run scripts/dev/install-test-clients{flag}"),
+            );
         }
         is_there
     }

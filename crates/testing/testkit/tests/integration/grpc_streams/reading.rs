@@ -132,7 +132,7 @@ fn is_in_namespace() -> bool {
     again.args(["--ignored", "--show-output", "--test-threads=2", "--exact"]);
     again.arg(thread::current().name().unwrap());
     let finished = finish_within(&mut again, b"", Duration::from_secs(600));
-    // The indentation keeps scripts/test from counting these results too.
+    // The indentation keeps scripts/dev/test from counting these results too.
     let output = String::from_utf8_lossy(&finished.stdout) + finished.stderr.as_str();
     output.lines().for_each(|line| println!("  | {line}"));
     assert!(output.contains("ok. 1 passed"), "it has failed in its namespace");

@@ -5,7 +5,7 @@ use thalweg_testkit::documents::{Shell, repository};
 /// A machine that has all that the gate needs, and the releases beside the clone. `PATH` will hold only `bin`.
 const MACHINE: &str = r#"
     mkdir -p bin clone/{.ci,scripts/lib}
-    (cd "$SOURCE" && cp -R --parents .ci/run Cargo.toml scripts/build-old-releases scripts/lib "$OLDPWD/clone")
+    (cd "$SOURCE" && cp -R --parents .ci/run Cargo.toml scripts/dev/build-old-releases scripts/lib "$OLDPWD/clone")
     for tool in bash cat dirname env grep ldd mkdir mktemp nice realpath rm sed tail tar timeout truncate uname; do
         ln -s "$(command -v "$tool")" bin
     done
@@ -15,10 +15,10 @@ const MACHINE: &str = r#"
     mock bin/id 'echo 0'
     mock bin/stat 'echo ext2/ext3'
     mock bin/rustc "echo rustc $(sed -n 's/^rust-version = "\(.*\)"$/\1/p' clone/Cargo.toml).0"
-    for part in bin/make clone/scripts/{build-all,install-build-tools,test-containers}; do
+    for part in bin/make clone/scripts/{dev/build-all,install-build-tools,dev/test-containers}; do
         mock "$part" 'echo "called ${0##*/} $* with $THALWEG_RELEASES"'
     done
-    THALWEG_RELEASES=shared/releases clone/scripts/build-old-releases --missing last | xargs -n 1 install -D /dev/null"#;
+    THALWEG_RELEASES=shared/releases clone/scripts/dev/build-old-releases --missing last | xargs -n 1 install -D /dev/null"#;
 
 const GATE: &str = r#"
     env --ignore-environment HOME="$PWD" PATH="$PWD/bin" ${releases:+THALWEG_RELEASES="$releases"} bash clone/.ci/run >said 2>&1 ||
@@ -49,9 +49,12 @@ fn the_gate_runs_with_the_releases_in_any_of_their_places() {
 fn the_gate_lists_all_that_it_lacks_and_starts_nothing() {
     let newcomer = "mock bin/id 'echo 1000'; rm -r shared bin/{clippy-driver,rustfmt,micromamba}";
     let cases: [(&str, &[&str]); 6] = [
-        (newcomer, &["clippy", "rustfmt", "micromamba", "scripts/build-old-releases last", "root"]),
+        (
+            newcomer,
+            &["clippy", "rustfmt", "micromamba", "scripts/dev/build-old-releases last", "root"],
+        ),
         ("rm bin/{cargo,rustc,apt-get}", &["Rust", "apt-get"]),
-        ("rm -r shared/releases/*", &["THALWEG_RELEASES=shared/releases scripts/build-old"]),
+        ("rm -r shared/releases/*", &["THALWEG_RELEASES=shared/releases scripts/dev/build-old"]),
         ("mock bin/docker false; mock bin/unshare false", &["loop devices", "no new namespaces"]),
         (r#"mock bin/docker '[ "$1" = info ]'"#, &["a container does not start"]),
         ("mock bin/stat 'echo tmpfs'", &["TMPDIR"]),

@@ -1,7 +1,7 @@
 //! Every Kafka call without rights, with one too few, with a deny and with enough, beside Apache Kafka's `StandardAuthorizer`.
 //!
-//! `rights/apache-kafka.txt` has Kafka's refusals. To record them again, run `scripts/install-kafka`, and then
-//! `LIKENESS_RECORD=1 scripts/test thalweg-testkit -- likeness::rights`. `rights/ours.txt` has the lines that differ on purpose, and why.
+//! `rights/apache-kafka.txt` has Kafka's refusals. To record them again, run `scripts/dev/install-kafka`, and then
+//! `LIKENESS_RECORD=1 scripts/dev/test thalweg-testkit -- likeness::rights`. `rights/ours.txt` has the lines that differ on purpose, and why.
 
 #![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 

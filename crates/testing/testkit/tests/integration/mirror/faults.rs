@@ -42,7 +42,7 @@ const TOPICS: [&str; 7] = [
 const BATCH_RECORDS: usize = 100;
 
 #[test]
-#[ignore = "needs scripts/install-kafka; part of make soak"]
+#[ignore = "needs scripts/dev/install-kafka; part of make soak"]
 fn a_copy_stays_exact_through_kills_and_halts_where_kafka_loses_records() {
     let settings = [("min.insync.replicas", "2"), ("unclean.leader.election.interval.ms", "1000")];
     let Some(librdkafka) = Client::find(Library::Librdkafka, TEST) else { return };

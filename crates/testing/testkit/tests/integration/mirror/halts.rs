@@ -56,7 +56,7 @@ fn a_copy_that_has_missed_a_tombstone_halts_until_it_is_copied_again() {
 }
 
 #[test]
-#[ignore = "needs scripts/install-kafka; part of make soak"]
+#[ignore = "needs scripts/dev/install-kafka; part of make soak"]
 fn a_corrupt_batch_halts_the_copy_before_it_until_the_source_deletes_it() {
     let logs = TempDir::new().unwrap();
     let settings = [("log.dirs", logs.path().to_str().unwrap())];

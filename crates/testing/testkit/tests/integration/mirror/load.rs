@@ -40,7 +40,7 @@ struct Team {
 }
 
 #[test]
-#[ignore = "needs scripts/install-kafka; part of make soak"]
+#[ignore = "needs scripts/dev/install-kafka; part of make soak"]
 fn clients_move_there_and_back_and_lose_and_repeat_nothing() {
     let Some(mut teams) = Team::all() else { return };
     let Some(mut scene) = Scene::start(TEST, &[]) else { return };

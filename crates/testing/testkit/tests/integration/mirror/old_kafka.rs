@@ -11,7 +11,7 @@ use super::kafka_source::inspector::{Inspector, assert_same};
 use super::{Target, file_for, wait_copied, wait_for_status};
 
 #[test]
-#[ignore = "needs scripts/install-kafka --old; part of make soak"]
+#[ignore = "needs scripts/dev/install-kafka --old; part of make soak"]
 fn old_formats_are_copied_and_a_topic_made_anew_is_not_joined_to_its_copy() {
     let test = "mirror: Kafka 2.8";
     let Some(java) = Client::find(Library::Java, test) else { return };

@@ -75,7 +75,7 @@ struct Operator {
 
 /// Random steps would seldom have all of these in one run, because some end the way back for good.
 #[test]
-#[ignore = "needs scripts/install-kafka; part of make soak"]
+#[ignore = "needs scripts/dev/install-kafka; part of make soak"]
 fn a_job_has_its_results_on_kafka_after_planned_and_forced_returns() {
     use Step::{OldInstance, Outage, Switch, Tear, TearBeforeOutage};
     let Some(mut operator) = Operator::start(0) else { return };
@@ -93,7 +93,7 @@ fn a_job_has_its_results_on_kafka_after_planned_and_forced_returns() {
 }
 
 #[test]
-#[ignore = "needs scripts/install-kafka; part of make soak"]
+#[ignore = "needs scripts/dev/install-kafka; part of make soak"]
 fn whatever_an_operator_types_kafka_is_unharmed_and_no_work_is_skipped() {
     let number =
         |name, default| std::env::var(name).map_or(default, |it| it.parse::<u64>().unwrap());

@@ -33,7 +33,7 @@ const API_VERSIONS: i16 = 18;
 type Rewrites = Vec<(Vec<u8>, Vec<u8>)>;
 
 #[test]
-#[ignore = "needs scripts/install-kafka; part of make soak"]
+#[ignore = "needs scripts/dev/install-kafka; part of make soak"]
 fn only_a_source_that_erases_tombstones_makes_a_copy_stale() {
     let settings =
         [("log.cleaner.backoff.ms", "500"), ("log.cleaner.dedupe.buffer.size", "4194304")];

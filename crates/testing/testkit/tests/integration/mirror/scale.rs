@@ -63,7 +63,7 @@ impl OwnClock {
 }
 
 #[test]
-#[ignore = "needs scripts/install-kafka; part of make soak"]
+#[ignore = "needs scripts/dev/install-kafka; part of make soak"]
 fn the_recovery_point_of_a_thousand_partitions_and_groups_stays_young() {
     let Some(mut scene) = Scene::<1>::start("a large mirror of Kafka", &[]) else { return };
     let replicas = ["1"; PARTITIONS_PER_TOPIC].join("/");

@@ -36,7 +36,7 @@ struct Turn {
 }
 
 #[test]
-#[ignore = "needs scripts/install-kafka and the optimised server; part of make soak"]
+#[ignore = "needs scripts/dev/install-kafka and the optimised server; part of make soak"]
 fn the_copier_has_twice_the_rate_of_mirror_maker_in_a_fifth_of_its_memory() {
     let Some(mut scene) = Scene::<1>::start(TEST, &[]) else { return };
     let wanted =

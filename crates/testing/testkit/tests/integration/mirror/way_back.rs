@@ -7,7 +7,7 @@ use super::kafka_source::inspector::Isolation::Committed;
 use super::{assert_says, lines, produce};
 
 #[test]
-#[ignore = "needs scripts/install-kafka; part of make soak"]
+#[ignore = "needs scripts/dev/install-kafka; part of make soak"]
 fn partitions_and_purges_go_back_but_not_past_a_group_of_kafka() {
     let Some(mut scene) = Scene::<1>::start("mirror: way back", &[]) else { return };
     for step in [
@@ -46,7 +46,7 @@ fn partitions_and_purges_go_back_but_not_past_a_group_of_kafka() {
 }
 
 #[test]
-#[ignore = "needs scripts/install-kafka; part of make soak"]
+#[ignore = "needs scripts/dev/install-kafka; part of make soak"]
 fn a_group_returns_only_after_what_it_wrote_to_a_topic_that_stays() {
     let Some(mut scene) = Scene::<1>::start("mirror: partial return", &[]) else { return };
     for step in ["create orders 1", "create invoices 1", "commit orders 0 billing 0"] {

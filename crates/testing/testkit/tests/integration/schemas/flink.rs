@@ -13,7 +13,7 @@ use super::{add, run};
 fn flink_reads_a_schema_with_references_and_writes_with_its_id_or_a_new_one() {
     let (test, jars) = ("schemas::flink", repository().join("target/clients/flink"));
     if !jars.join(".installed").exists() {
-        return skip(test, "no Flink: run scripts/install-test-clients --old");
+        return skip(test, "no Flink: run scripts/dev/install-test-clients --old");
     }
     let Some(server) = Server::start(test) else { return };
     let decimal = json!({"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2});

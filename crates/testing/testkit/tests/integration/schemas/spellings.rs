@@ -11,7 +11,7 @@ use super::{add, run};
 fn producers_find_their_versions_and_go_on() {
     let (test, python) = ("schemas::spellings", repository().join("target/clients/schemas/python"));
     if !python.join(".installed").exists() {
-        return skip(test, "no serializers: run scripts/install-test-clients");
+        return skip(test, "no serializers: run scripts/dev/install-test-clients");
     }
     let Some(server) = Server::start(test) else { return };
     let mut steps = Command::new(python.join("bin/python"));

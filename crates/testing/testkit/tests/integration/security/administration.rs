@@ -241,7 +241,7 @@ fn a_controller_does_not_start_with_a_first_user_that_it_cannot_keep() {
 }
 
 #[tokio::test]
-#[ignore = "needs scripts/install-kafka; part of make soak"]
+#[ignore = "needs scripts/dev/install-kafka; part of make soak"]
 async fn kafka_acls_and_kafka_configs_manage_rules_users_and_quotas() {
     let Some(tools) = KafkaTools::find("kafka-acls") else { return };
     let Some(secure) = SecureServer::start("kafka-acls") else { return };

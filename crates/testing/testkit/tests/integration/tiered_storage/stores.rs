@@ -1,4 +1,4 @@
-//! Backup, verification and restore on two more servers, which `scripts/install-object-stores` installs. Both listen on loopback only.
+//! Backup, verification and restore on two more servers, which `scripts/dev/install-object-stores` installs. Both listen on loopback only.
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Command, Stdio};
@@ -44,7 +44,7 @@ fn start(
         .env("PATH", std::env::var("PATH").expect("it is set"))
         .stdin(Stdio::null());
     command.stdout(writer.try_clone().expect("a pipe")).stderr(writer);
-    let store = Store(command.spawn().expect("run scripts/install-object-stores"));
+    let store = Store(command.spawn().expect("run scripts/dev/install-object-stores"));
     drop(command);
     let mut output = BufReader::new(output);
     let announced = |line: String| Some(format!("http://{}", line.split_once("http://")?.1.trim()));
@@ -78,7 +78,7 @@ fn back_up_and_restore(test: &str, settings: &[(&str, &str)]) {
 }
 
 #[test]
-#[ignore = "needs scripts/install-object-stores"]
+#[ignore = "needs scripts/dev/install-object-stores"]
 fn moto() {
     let home = tempfile::tempdir().unwrap();
     let (_store, endpoint) = start("moto/bin/moto_server", "-H 127.0.0.1 -p 0", &[], home.path());
@@ -96,7 +96,7 @@ fn moto() {
 }
 
 #[test]
-#[ignore = "needs scripts/install-object-stores"]
+#[ignore = "needs scripts/dev/install-object-stores"]
 fn azurite_with_a_key_and_with_a_signature() {
     let home = tempfile::tempdir().unwrap();
     let arguments = "--blobHost 127.0.0.1 --blobPort 0 --inMemoryPersistence --silent --disableTelemetry --skipApiVersionCheck";

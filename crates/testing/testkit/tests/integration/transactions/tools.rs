@@ -6,7 +6,7 @@ use std::process::Stdio;
 use thalweg_testkit::{Client, Cluster, KafkaTools, Library, Operator as _, Shape, finish};
 
 #[test]
-#[ignore = "needs scripts/install-kafka; part of make soak"]
+#[ignore = "needs scripts/dev/install-kafka; part of make soak"]
 fn kafka_transactions_lists_describes_and_finds_nothing_hanging() {
     let test = "kafka-transactions";
     let Some(tools) = KafkaTools::find(test) else { return };

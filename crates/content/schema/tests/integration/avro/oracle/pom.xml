@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Java's Avro, which Oracle.java runs on; scripts/install-test-clients has Maven fetch it. -->
+<!-- Java's Avro, which Oracle.java runs on; scripts/dev/install-test-clients has Maven fetch it. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>thalweg</groupId>

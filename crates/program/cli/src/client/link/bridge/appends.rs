@@ -12,9 +12,8 @@ use thalweg_kafka::Reply;
 use thalweg_kafka::messages::produce::{PartitionProduceResponse, TopicProduceResponse};
 use thalweg_kafka::messages::{InitProducerIdResponse, ProduceRequest, ProduceResponse};
 use thalweg_proto::producer::v1 as proto;
-use thalweg_proto::producer::v1::producer_client::ProducerClient;
 use thalweg_record::BatchHeader;
-use thalweg_rpc::{Error, MESSAGE_BYTES_MAX};
+use thalweg_rpc::Error;
 use thalweg_types::{Acks, ErrorCode, Outcome};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -82,7 +81,7 @@ impl Bridge {
     }
 
     pub(super) async fn init_producer(&self) -> Result<InitProducerIdResponse, Failure> {
-        let mut client = ProducerClient::new(self.server.channel());
+        let mut client = self.server.producer();
         let response = client.init_producer(proto::InitProducerRequest::default()).await;
         let proto::InitProducerResponse { producer_id, producer_epoch, .. } =
             response.map_err(|status| self.server.failed(status))?.into_inner();
@@ -192,9 +191,7 @@ impl Bridge {
             let _ = requests.send(request);
         };
         send(first, waiting);
-        let mut client = ProducerClient::new(self.server.channel())
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX);
+        let mut client = self.server.producer();
         let opened = client.produce_stream(UnboundedReceiverStream::new(sent)).await;
         let mut responses = opened.map_err(|status| self.server.failed(status))?.into_inner();
         loop {

@@ -1,7 +1,6 @@
 //! The whole contents of another registry. A JSON member that is not understood is kept, so that it can be reported.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -32,8 +31,9 @@ pub(super) struct Contents {
     pub(super) id_max: i32,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, derive_more::Display)]
 #[serde(rename_all = "camelCase")]
+#[display("version {version} of {subject}")]
 pub(super) struct Version {
     pub(super) subject: String,
     pub(super) version: i32,
@@ -212,10 +212,4 @@ pub(super) fn body(proto::Schema { format, text, references }: &proto::Schema) -
         body["references"] = references.iter().map(one).collect();
     }
     body
-}
-
-impl fmt::Display for Version {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "version {} of {}", self.version, self.subject)
-    }
 }

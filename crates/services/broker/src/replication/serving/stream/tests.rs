@@ -50,7 +50,7 @@ fn stream(fixture: &Fixture) -> Arc<FollowerStream> {
 
 fn handshake(attempt: u32) -> Handshake {
     Handshake {
-        marks: None,
+        marks: Default::default(),
         node: FOLLOWER,
         broker_epoch: BrokerEpoch(1),
         dir_id: DirId(Uuid::from_bytes([2; 16])),
