@@ -26,8 +26,8 @@ fn check_out(version: &str, commit: &str, image: &str) -> Checkout {
     let packed = Path::new(&releases).join(format!("{version}/thalweg-{}.zst", env::consts::ARCH));
     let clone = Checkout::empty(PROJECT, image);
     clone.run(&format!(
-        "zstd --quiet -d '{}' -o old && '{source}/scripts/lib/image' \"$PWD/old\" {}
-         git -C '{source}' archive {commit} | tar -x --exclude=crates",
+        "git -C '{source}' archive {commit} | tar -x --exclude=crates
+         zstd --quiet -d '{}' -o old && scripts/lib/image \"$PWD/old\" {}",
         packed.display(),
         image_of(version),
         source = repository().display(),
@@ -46,7 +46,10 @@ pub fn older_release(image: &str) {
     clone.run(&format!(
         "export THALWEG_PROJECT={PROJECT} THALWEG_IMAGE={old_image}{given}
          make up SECURE=1 BUCKET=1; scripts/scale-brokers 4
-         echo old | scripts/thalweg produce orders --create-topic; make down"
+         # Its own script cannot log in.
+         echo old | THALWEG_SECRETS=\"$PWD/deploy/secrets/{PROJECT}\" '{}' produce orders --create-topic
+         make down",
+        repository().join("scripts/thalweg").display(),
     ));
 
     clone.update();
