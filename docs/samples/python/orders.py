@@ -4,7 +4,9 @@ write stores each line NUMBER=TEXT of standard input once. work prints the order
 For TLS and logins, see connection.py.
 """
 
+import itertools
 import os
+import random
 import sys
 import time
 import traceback
@@ -32,7 +34,7 @@ producer, consumer = producer_pb2_grpc.ProducerStub(channel), consumer_pb2_grpc.
 
 def persist(attempt: Callable[[], object]) -> object:
     """gRPC retries by itself, but not beyond a deadline, and not in the middle of a stream."""
-    while True:
+    for failures in itertools.count(1):
         try:
             return attempt()
         except grpc.RpcError as error:
@@ -40,7 +42,8 @@ def persist(attempt: Callable[[], object]) -> object:
             is_cut_off = error.code().name in ("INTERNAL", "CANCELLED", "UNKNOWN") and all(it.key != "thalweg-error" for it in error.trailing_metadata() or ())
             if error.code().name not in ("UNAVAILABLE", "DEADLINE_EXCEEDED") and not is_cut_off:
                 sys.exit(error.details())
-            time.sleep(0.1)
+            # At a fixed pause, the repeats alone could keep a busy cluster too slow for their deadline.
+            time.sleep(random.uniform(0, min(0.2 * failures**2, 5)))
 
 
 def write(line: bytes) -> None:

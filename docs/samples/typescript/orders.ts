@@ -21,13 +21,14 @@ function fail(message: string): never {
 
 // Connect has no retry policy, and reports a broken connection with several codes. Only the server's errors have this metadata.
 async function persist(attempt: () => Promise<unknown>): Promise<unknown> {
-  for (;;) {
+  for (let failures = 1; ; failures++) {
     try {
       return await attempt();
     } catch (error) {
       if (!(error instanceof ConnectError)) throw error;
       if (error.metadata.has("thalweg-error") && ![Code.Unavailable, Code.DeadlineExceeded].includes(error.code)) fail(error.rawMessage);
-      await setTimeout(100);
+      // At a fixed pause, the repeats alone could keep a busy cluster too slow for their deadline.
+      await setTimeout(Math.random() * Math.min(200 * failures ** 2, 5000));
     }
   }
 }

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"math/rand/v2"
 	"os"
 	"strings"
 	"sync"
@@ -52,6 +53,7 @@ func main() {
 
 // gRPC retries by itself, but not beyond a deadline, and not in the middle of a stream.
 func persist(attempt func() error) {
+	failures := 0
 	for err := attempt(); err != nil && err != io.EOF; err = attempt() {
 		// A proxy that loses its gateway breaks the call off. Only the server's errors have details.
 		code, isBare := status.Code(err), len(status.Convert(err).Details()) == 0
@@ -59,7 +61,9 @@ func persist(attempt func() error) {
 		if code != codes.Unavailable && code != codes.DeadlineExceeded && !isCutOff {
 			log.Fatal(err)
 		}
-		time.Sleep(100 * time.Millisecond)
+		// At a fixed pause, the repeats alone could keep a busy cluster too slow for their deadline.
+		failures++
+		time.Sleep(rand.N(time.Duration(min(200*failures*failures, 5000)) * time.Millisecond))
 	}
 }
 
