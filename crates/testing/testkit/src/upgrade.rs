@@ -104,7 +104,7 @@ pub fn rolling_upgrade(
             come_back(cluster, party, program);
             if let Party::Controller(number) = party {
                 programs.borrow_mut().insert(number, program.to_owned());
-                if let Some(lone) = alone_with_its_program(&programs.borrow()) {
+                if let Some(lone) = alone_with_its_release(&programs.borrow(), old.program) {
                     return elections::elect(cluster, lone, missed, serve);
                 }
             }
@@ -160,10 +160,10 @@ pub fn rolling_upgrade(
     check(&history)
 }
 
-/// The controller whose program no other one runs.
-fn alone_with_its_program(programs: &BTreeMap<usize, PathBuf>) -> Option<usize> {
-    let is_alone = |program: &PathBuf| programs.values().filter(|it| *it == program).count() == 1;
-    programs.iter().find_map(|(number, program)| is_alone(program).then_some(*number))
+/// The controller that alone runs `old`, or that alone does not.
+fn alone_with_its_release(programs: &BTreeMap<usize, PathBuf>, old: &Path) -> Option<usize> {
+    let (older, newer): (Vec<_>, Vec<_>) = programs.keys().partition(|it| programs[it] == old);
+    [older, newer].into_iter().find(|side| side.len() == 1).map(|side| side[0])
 }
 
 /// Waits until the member has committed records that it had not read before the call.
