@@ -1,10 +1,10 @@
 //! How often the client asks for memory.
 
 use futures_util::StreamExt as _;
+use thalweg_allocations as allocations;
 use thalweg_client::codec::Json;
 use thalweg_client::{Client, Position, Topic};
 use thalweg_test_broker::{Call, TestBroker};
-use thalweg_testkit::allocations;
 
 const RECORDS: u64 = 20_000;
 

@@ -35,7 +35,8 @@ pub struct Event {
     pub detail: String,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::AsRefStr)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Kind {
     Login,
     LoginFailed,
@@ -53,7 +54,7 @@ pub enum Kind {
 
 impl Event {
     pub(crate) fn new(kind: Kind) -> Self {
-        Self { kind: kind.name().to_owned(), ..Self::default() }
+        Self { kind: kind.as_ref().to_owned(), ..Self::default() }
     }
 
     /// The port is left out, so that the events of several connections merge.
@@ -86,7 +87,7 @@ impl Event {
     }
 
     pub fn is(&self, kind: Kind) -> bool {
-        self.kind == kind.name()
+        self.kind == kind.as_ref()
     }
 
     /// The permission that was checked, if any.
@@ -117,21 +118,6 @@ impl Event {
         ];
         let texts = texts.into_iter().chain(&self.groups);
         texts.map(|text| size_of::<String>() + text.len()).sum::<usize>() + size_of::<Vec<String>>()
-    }
-}
-
-impl Kind {
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Login => "login",
-            Self::LoginFailed => "login-failed",
-            Self::Refused => "refused",
-            Self::Rehearsed => "rehearsed",
-            Self::Change => "change",
-            Self::Cluster => "cluster",
-            Self::Outage => "outage",
-            Self::Lost => "lost",
-        }
     }
 }
 

@@ -56,6 +56,7 @@ use thalweg_types::{ErrorCode, LogIndex, NodeId, ProducerId};
 pub use broker_configs::entries_told;
 pub use features::features;
 pub use gate::{Gate, HIDDEN_TOPICS};
+pub use log_dirs::wanted_partitions;
 pub use security::Resource;
 pub use throttle::KafkaQuotas;
 pub use view::{Listed, View};

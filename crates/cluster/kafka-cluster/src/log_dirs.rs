@@ -1,10 +1,12 @@
-//! AlterReplicaLogDirs. A broker has one log directory, so a replica can only be moved to where it is.
+//! AlterReplicaLogDirs, and what all nodes share of DescribeLogDirs. A broker has one log directory, so a replica can only be moved to where it is.
 
+use std::collections::{HashMap, HashSet};
 use std::path::Path;
 
 use thalweg_kafka::messages::alter_replica_log_dirs::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
+use thalweg_kafka::messages::describe_log_dirs::DescribableLogDirTopic;
 use thalweg_kafka::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 use thalweg_types::{ErrorCode, PartitionIndex};
 
@@ -39,4 +41,13 @@ pub(crate) async fn alter_replica_log_dirs(
         }
     }
     AlterReplicaLogDirsResponse { results, ..Default::default() }
+}
+
+/// The partitions that a DescribeLogDirs asks for, by topic.
+pub fn wanted_partitions(topics: Vec<DescribableLogDirTopic>) -> HashMap<String, HashSet<i32>> {
+    let mut wanted: HashMap<String, HashSet<i32>> = HashMap::with_capacity(topics.len());
+    for topic in topics {
+        wanted.entry(topic.topic.to_string()).or_default().extend(topic.partitions);
+    }
+    wanted
 }

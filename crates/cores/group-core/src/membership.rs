@@ -50,7 +50,8 @@ pub(crate) trait Set: Clone + Debug + Default + Eq + FromIterator<Self::Item> {
 }
 
 /// A group's state, as tools show it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(const_into_str)]
 pub(crate) enum State {
     Empty,
     /// Streams groups only: a topic is missing, or has the wrong size.
@@ -58,19 +59,6 @@ pub(crate) enum State {
     Assigning,
     Reconciling,
     Stable,
-}
-
-impl State {
-    /// Kafka's name.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Empty => "Empty",
-            Self::NotReady => "NotReady",
-            Self::Assigning => "Assigning",
-            Self::Reconciling => "Reconciling",
-            Self::Stable => "Stable",
-        }
-    }
 }
 
 /// The next epoch. It saturates, and the group then stops rebalancing; that takes decades at one rebalance a second.

@@ -166,7 +166,7 @@ pub fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
 /// Decodes a record; `None` if its kind is unknown.
 pub fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Record>, DecodeError> {
     let mut reader = Reader::new(key);
-    let Some(kind) = Kind::from_code(reader.i16()?) else { return Ok(None) };
+    let Some(kind) = Kind::from_repr(reader.i16()?) else { return Ok(None) };
     let record = match kind {
         Kind::LegacyOffset => {
             let key = OffsetKey::decode(&mut reader)?;

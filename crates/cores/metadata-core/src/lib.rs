@@ -55,6 +55,8 @@ mod mirror;
 mod placement;
 mod record;
 mod rolling;
+#[cfg(any(test, feature = "samples"))]
+pub mod samples;
 mod sender;
 mod sessions;
 mod shared_map;

@@ -20,8 +20,8 @@ use thalweg_bucket::{Bucket, Faults};
 use thalweg_env::{Clock as _, Random as _, SeededRandom, SimClock};
 use thalweg_metadata_core::access::{CredentialPolicy, SaltSecret};
 use thalweg_metadata_core::{
-    BackupChange, CreateTopic, Defaults, FEATURES, HAS_BUCKET, Image, NodeRole, Policy, Record,
-    Registration, Restore, SupportedFeatures,
+    BackupChange, CreateTopic, Defaults, FEATURES, HAS_BUCKET, Image, Policy, Record, Registration,
+    Restore, SupportedFeatures, samples,
 };
 use thalweg_metadata_feed::{Feed, Publisher};
 use thalweg_proto::admin::v1 as proto;
@@ -120,17 +120,11 @@ impl World {
             .map(|it| Record::FeatureSet { name: it.name.into(), level: it.level_max });
         let broker = Record::NodeRegistered(Registration {
             node_id,
-            role: NodeRole::Broker,
             dir_id,
             incarnation: IncarnationId(uuid(0)),
             broker_epoch: None,
-            endpoints: Vec::new(),
-            rack: None,
             features: SupportedFeatures::known().with_next_level(HAS_BUCKET),
-            fingerprint: None,
-            fenced: false,
-            shutting_down_at: None,
-            degraded: None,
+            ..samples::registration(1)
         });
         let created = Record::ClusterCreated { cluster_id: id, defaults: Defaults::Replicated };
         let first = [created, Record::NodeIdAllocated { dir_id, node_id }, broker];

@@ -10,6 +10,7 @@ use std::str::FromStr;
 
 use ipnet::IpNet;
 use serde::{Deserialize, Deserializer, de};
+use strum::VariantNames;
 use thalweg_types::{Durability, TimestampType};
 
 use crate::bucket::Bucket;
@@ -61,7 +62,6 @@ pub struct Cluster {
 pub struct Operations {
     pub address: SocketAddr,
     pub protocol: Protocol,
-    #[serde(deserialize_with = "from_text")]
     pub log_format: LogFormat,
     pub log_filter: String,
     pub shutdown_timeout_ms: u64,
@@ -339,9 +339,7 @@ pub struct Groups {
     pub consumer_session_timeout_ms: u64,
     pub consumer_session_timeout_min_ms: u64,
     pub consumer_session_timeout_max_ms: u64,
-    #[serde(deserialize_with = "from_text")]
     pub consumer_assignor: GroupAssignor,
-    #[serde(deserialize_with = "from_text")]
     pub consumer_migration: GroupMigration,
     pub offsets_retention_ms: u64,
     pub idle_max: usize,
@@ -359,30 +357,18 @@ pub struct Transactions {
 }
 
 /// The coordinator's rules of assignment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, VariantNames)]
+#[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub enum GroupAssignor {
     Uniform,
     Range,
 }
 
-impl GroupAssignor {
-    pub const NAMES: &'static [&'static str] = &["uniform", "range"];
-}
-
-impl FromStr for GroupAssignor {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text {
-            "uniform" => Ok(Self::Uniform),
-            "range" => Ok(Self::Range),
-            _ => Err(format!("{text:?} is not one of: uniform, range")),
-        }
-    }
-}
-
 /// The directions in which a group with members may migrate between the two protocols.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, VariantNames)]
+#[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub enum GroupMigration {
     Disabled,
     Upgrade,
@@ -390,52 +376,16 @@ pub enum GroupMigration {
     Bidirectional,
 }
 
-impl GroupMigration {
-    pub const NAMES: &'static [&'static str] =
-        &["disabled", "upgrade", "downgrade", "bidirectional"];
-}
-
-impl FromStr for GroupMigration {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text {
-            "disabled" => Ok(Self::Disabled),
-            "upgrade" => Ok(Self::Upgrade),
-            "downgrade" => Ok(Self::Downgrade),
-            "bidirectional" => Ok(Self::Bidirectional),
-            _ => {
-                Err(format!("{text:?} is not one of: disabled, upgrade, downgrade, bidirectional"))
-            }
-        }
-    }
-}
-
 /// Form of the log lines.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, derive_more::Display)]
-#[display(rename_all = "lowercase")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, strum::Display, VariantNames)]
+#[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub enum LogFormat {
     /// For people.
     #[default]
     Text,
     /// One JSON object per line.
     Json,
-}
-
-impl LogFormat {
-    pub const NAMES: &'static [&'static str] = &["text", "json"];
-}
-
-impl FromStr for LogFormat {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text {
-            "text" => Ok(Self::Text),
-            "json" => Ok(Self::Json),
-            _ => Err(format!("{text:?} is not one of: text, json")),
-        }
-    }
 }
 
 /// Reads a choice by its config spelling.

@@ -1,10 +1,9 @@
 //! How often memory is asked for on the way of a batch through a log dir: appended, flushed, written to its segment. A count is the
 //! same on a slow, loaded machine, as times are not.
 
-use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
+use thalweg_allocations::{Counting, count_of_all_threads};
 use thalweg_env::fs::RealFs;
 use thalweg_env::{OsRandom, SystemClock};
 use thalweg_log_core::LogConfig;
@@ -27,33 +26,8 @@ const APPEND_ALLOCATIONS_MAX: u64 = 150;
 /// For each hundred batches of one pass: their index entries, and what a pass costs whatever it writes. 122 were measured.
 const WRITE_ALLOCATIONS_MAX: u64 = 200;
 
-static ALLOCATIONS: AtomicU64 = AtomicU64::new(0);
-
-struct Counting;
-
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
-
-#[expect(unsafe_code, reason = "an allocator is unsafe by its trait; this one only counts")]
-// SAFETY: every call goes to the system allocator with the caller's own arguments.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        ALLOCATIONS.fetch_add(1, Ordering::Relaxed);
-        // SAFETY: as promised by the caller.
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        // SAFETY: as promised by the caller.
-        unsafe { System.dealloc(pointer, layout) }
-    }
-
-    unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
-        ALLOCATIONS.fetch_add(1, Ordering::Relaxed);
-        // SAFETY: as promised by the caller.
-        unsafe { System.realloc(pointer, layout, new_size) }
-    }
-}
 
 #[test]
 fn a_batch_is_appended_flushed_and_written_with_few_allocations() {
@@ -83,7 +57,7 @@ fn a_batch_is_appended_flushed_and_written_with_few_allocations() {
     let batches = BATCHES_PER_FLUSH * FLUSHES;
     let mut waiting: Vec<_> = (0..2 * batches).map(|_| built.clone()).collect();
     let mut round = || {
-        let before = ALLOCATIONS.load(Ordering::Relaxed);
+        let before = count_of_all_threads();
         for _ in 0..FLUSHES {
             for batch in waiting.drain(..BATCHES_PER_FLUSH) {
                 let produced = check_produced(&batch, &ProduceLimits::default()).unwrap();
@@ -92,9 +66,9 @@ fn a_batch_is_appended_flushed_and_written_with_few_allocations() {
             assert!(dir.step_flush().unwrap());
         }
         assert_eq!(log.offsets().durable_end(), log.offsets().log_end());
-        let appended = ALLOCATIONS.load(Ordering::Relaxed) - before;
+        let appended = count_of_all_threads() - before;
         dir.write_all_behind().unwrap();
-        (appended, ALLOCATIONS.load(Ordering::Relaxed) - before - appended)
+        (appended, count_of_all_threads() - before - appended)
     };
     // What grows once grows now.
     round();

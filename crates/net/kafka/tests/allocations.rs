@@ -1,14 +1,13 @@
 //! How often memory is asked for between a Produce request on the socket and its answer, by the listener alone. A count is the same on a
 //! slow, loaded machine, as times are not.
 
-use std::alloc::{GlobalAlloc, Layout, System};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use thalweg_allocations::{Counting, count_of_all_threads};
 use thalweg_kafka::listener::{self, ListenerOptions};
 use thalweg_kafka::messages::produce::{
     PartitionProduceData, PartitionProduceResponse, TopicProduceData, TopicProduceResponse,
@@ -28,33 +27,8 @@ const ALLOCATIONS_MAX: u64 = 17;
 /// Long enough for a slow machine; reached only when something is broken.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-static ALLOCATIONS: AtomicU64 = AtomicU64::new(0);
-
-struct Counting;
-
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
-
-#[expect(unsafe_code, reason = "an allocator is unsafe by its trait; this one only counts")]
-// SAFETY: every call goes to the system allocator with the caller's own arguments.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        ALLOCATIONS.fetch_add(1, Ordering::Relaxed);
-        // SAFETY: as promised by the caller.
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        // SAFETY: as promised by the caller.
-        unsafe { System.dealloc(pointer, layout) }
-    }
-
-    unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
-        ALLOCATIONS.fetch_add(1, Ordering::Relaxed);
-        // SAFETY: as promised by the caller.
-        unsafe { System.realloc(pointer, layout, new_size) }
-    }
-}
 
 /// Acknowledges everything at once.
 struct Accepting(ApiTable);
@@ -93,14 +67,14 @@ fn a_produce_request_is_read_and_answered_with_few_allocations() {
     // Neither here nor by the system's part of it is anything allocated meanwhile.
     let (request, mut answer) = (request(), [0; 256]);
     let mut round = || {
-        let before = ALLOCATIONS.load(Ordering::Relaxed);
+        let before = count_of_all_threads();
         for _ in 0..REQUESTS {
             client.write_all(&request).expect("taken");
             client.read_exact(&mut answer[..4]).expect("an answer");
             let length = u32::from_be_bytes([answer[0], answer[1], answer[2], answer[3]]) as usize;
             client.read_exact(&mut answer[..length]).expect("all of the answer");
         }
-        ALLOCATIONS.load(Ordering::Relaxed) - before
+        count_of_all_threads() - before
     };
     round();
     let counted = round();

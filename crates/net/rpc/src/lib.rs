@@ -11,6 +11,7 @@
 //! * [`slices`]: answers whose payload is not copied on its way;
 //! * [`frames`]: a stream of messages in both directions without HTTP/2, on a server's port;
 //! * [`unsent`]: a budget for responses that clients have not taken yet, and how much each call may send now;
+//! * [`unary!`]: methods as rows of a table;
 //! * [`Requests`]: the messages of a stream that waits for memory;
 //! * [`Error`]: what went wrong by Kafka's code, whether it may have been applied, and where to go instead; both ways to and from a
 //!   [`tonic::Status`];
@@ -44,6 +45,7 @@ pub mod slices;
 mod socket;
 pub mod stack;
 mod traffic;
+mod unary;
 pub mod unsent;
 mod watched;
 

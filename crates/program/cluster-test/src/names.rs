@@ -13,6 +13,7 @@ use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use fnv::FnvHasher;
+use strum::VariantArray;
 use thalweg_checker::history::Place;
 
 pub(crate) const PREFIX: &str = "thalweg-test-";
@@ -30,7 +31,8 @@ pub(crate) struct Names {
 }
 
 /// What a name is used for. A topic shares its name with the group or the transactional id that uses it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::Display, VariantArray)]
+#[strum(serialize_all = "lowercase")]
 pub(crate) enum Part {
     Heartbeat,
     Brokers,
@@ -54,12 +56,12 @@ impl Names {
         let (start_s, rest) = name.strip_prefix(PREFIX)?.split_once('-')?;
         let random = u32::from_str_radix(rest.get(..8)?, 16).ok()?;
         let names = Self::with(cluster_id, start_s.parse().ok()?, random);
-        let is_own = Part::ALL.iter().any(|part| names.of(*part) == name);
+        let is_own = Part::VARIANTS.iter().any(|part| names.of(*part) == name);
         (is_own || names.subject() == name).then_some(names)
     }
 
     pub(crate) fn of(&self, part: Part) -> String {
-        format!("{}{}", self.stem, part.name())
+        format!("{}{part}", self.stem)
     }
 
     pub(crate) fn place(&self, part: Part, partition: i32) -> Place {
@@ -78,32 +80,6 @@ impl Names {
     }
 }
 
-impl Part {
-    const ALL: [Self; 8] = [
-        Self::Heartbeat,
-        Self::Brokers,
-        Self::Group,
-        Self::Committed,
-        Self::Aborted,
-        Self::Queue,
-        Self::Schema,
-        Self::Load,
-    ];
-
-    fn name(self) -> &'static str {
-        match self {
-            Self::Heartbeat => "heartbeat",
-            Self::Brokers => "brokers",
-            Self::Group => "group",
-            Self::Committed => "committed",
-            Self::Aborted => "aborted",
-            Self::Queue => "queue",
-            Self::Schema => "schema",
-            Self::Load => "load",
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -112,7 +88,7 @@ mod tests {
     fn a_run_owns_its_names_and_no_other_run_does() {
         let (names, other) = (Names::new("east"), Names::new("east"));
         assert_ne!(names, other);
-        for name in Part::ALL.map(|part| names.of(part)).into_iter().chain([names.subject()]) {
+        for name in Part::VARIANTS.iter().map(|part| names.of(*part)).chain([names.subject()]) {
             assert_eq!(Names::owning("east", &name).as_ref(), Some(&names), "{name}");
         }
     }

@@ -10,7 +10,6 @@ use thalweg_routes::{BrokerPort, CoordinatorPort};
 use thalweg_rpc::Error;
 use thalweg_tiered_storage::BrokenObject;
 use thalweg_types::{ErrorCode, TopicIdPartition};
-use tonic::{Response, Status};
 
 use crate::broker::Broker;
 use crate::partition::LeaderJob;
@@ -86,8 +85,4 @@ impl Replicas for Broker {
         let partition = self.hosted.get(id).ok_or("its replica has moved")?;
         partition.request_leader_job(LeaderJob::ManifestRepair { broken, accepts_loss }).await
     }
-}
-
-pub(crate) fn respond<T>(result: Result<T, thalweg_backup::Error>) -> Result<Response<T>, Status> {
-    Ok(Response::new(result.map_err(Error::from)?))
 }

@@ -8,16 +8,14 @@ use tempfile::TempDir;
 use thalweg_env::fs::RealFs;
 use thalweg_env::{Clock, SeededRandom, SystemClock};
 use thalweg_log_core::LogConfig;
-use thalweg_metadata_core::{
-    Image, LeaderRecovery, NodeRole, Partition as State, Position, Record, Registration as Node,
-};
+use thalweg_metadata_core::{Image, samples};
 use thalweg_record::{BatchBuilder, ProduceLimits, Produced, check_produced};
 use thalweg_replication_core::{Identity, Metadata, Partition as Registration, Timing};
 use thalweg_storage::{LogDir, LogDirOptions};
 use thalweg_types::{
-    BrokerEpoch, CompressionType, DirId, Durability, IncarnationId, LeaderEpoch, LogIndex, Moment,
-    NodeId, PartitionEpoch, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
-    TopicId, TopicIdPartition, TopicName, TopicPartition, Uuid,
+    BrokerEpoch, CompressionType, DirId, Durability, LeaderEpoch, LogIndex, Moment, NodeId,
+    PartitionEpoch, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicId,
+    TopicIdPartition, TopicName, TopicPartition, Uuid,
 };
 
 use crate::log_events::LogEvents;
@@ -213,53 +211,5 @@ fn filled(mut builder: BatchBuilder, records: usize) -> BytesMut {
 
 /// An image with these topics and partition counts. Node 1 is live and leads; node 2 is the other replica and is not live.
 pub(crate) fn image(topics: &[(&str, i32)]) -> Image {
-    let registered = Node {
-        node_id: NodeId(1),
-        role: NodeRole::Broker,
-        dir_id: DirId(Uuid::from_bytes([1; 16])),
-        incarnation: IncarnationId(Uuid::from_bytes([2; 16])),
-        broker_epoch: Some(BrokerEpoch(1)),
-        endpoints: Vec::new(),
-        rack: None,
-        features: thalweg_metadata_core::SupportedFeatures::known(),
-        fingerprint: None,
-        fenced: false,
-        shutting_down_at: None,
-        degraded: None,
-    };
-    let mut records = vec![Record::NodeRegistered(registered)];
-    for (number, (name, partition_count)) in (1..).zip(topics) {
-        let topic_id = TopicId(Uuid::from_bytes([number; 16]));
-        let name = TopicName::new(name).unwrap();
-        records.push(Record::TopicCreated { topic_id, name });
-        let register = |index| Record::PartitionRegistered {
-            topic_id,
-            partition: PartitionIndex(index),
-            state: partition_state(),
-        };
-        records.extend((0..*partition_count).map(register));
-    }
-    let mut image = Image::default();
-    records.iter().for_each(|record| image.apply(Position::START, record));
-    image
-}
-
-fn partition_state() -> State {
-    State {
-        replicas: vec![NodeId(1), NodeId(2)],
-        adding: Vec::new(),
-        removing: Vec::new(),
-        isr: vec![NodeId(1)],
-        elr: vec![NodeId(2)],
-        leader: Some(NodeId(1)),
-        leader_epoch: LeaderEpoch(4),
-        partition_epoch: PartitionEpoch(5),
-        min_isr: 2,
-        durability: Durability::Fsync,
-        recovery: LeaderRecovery::Recovered,
-        unclean_epoch: None,
-        added_at: None,
-        factor_range: None,
-        unproven: Vec::new(),
-    }
+    samples::image(topics, [samples::registration(1)])
 }

@@ -14,18 +14,16 @@ use parking_lot::RwLock;
 use thalweg_metadata_core::config::MaintenanceConfig;
 use thalweg_metadata_core::{ConfigResource, Image, Record, StaticConfigs, Topic, TopicConfig};
 use thalweg_replication_core::Metadata;
+use thalweg_replication_metadata::{peers, registration};
 use thalweg_storage::{LogDir, NewLog, StorageError};
 use thalweg_types::{NodeId, PartitionIndex, RemoteLog, TopicId, TopicIdPartition, TopicPartition};
 
 use crate::error::{AckError, RoleError};
 use crate::partition::{Partition, PartitionHub};
 use configs::{append_rules, cleaner_config, log_config, scrub_config, tiering_policy};
-pub(crate) use registration::of_image;
-use registration::peers;
 
 mod backlog;
 mod configs;
-mod registration;
 
 pub(crate) use backlog::{Backlog, BacklogTicket};
 
@@ -458,7 +456,7 @@ impl Reconciler {
         let id = TopicIdPartition { topic_id: topic.id, partition: index };
         let rules = append_rules(config);
         let take_over = |partition: &Partition| {
-            let (registration, peers) = (of_image(state), peers(image, state));
+            let (registration, peers) = (registration(state), peers(image, state));
             let metadata = Metadata {
                 applied: image.position().index,
                 partition: &registration,

@@ -37,7 +37,6 @@ use tonic::codegen::{Service, http};
 use tonic::server::NamedService;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::backup::respond;
 use crate::broker::{Broker, TopicRef};
 use crate::error::FetchError;
 use crate::fetch::{FetchMemory, list_offset};
@@ -137,6 +136,41 @@ impl InternalStreams {
 
 #[tonic::async_trait]
 impl proto::broker_server::Broker for InternalCalls {
+    thalweg_rpc::unary! { self, request;
+        find_epoch_ends(proto::FindEpochEndsRequest) -> proto::FindEpochEndsResponse
+            = records::epoch_ends(&self.broker, request.into_inner()).await?;
+        delete_records(proto::DeleteRecordsRequest) -> proto::DeleteRecordsResponse
+            = records::delete(&self.broker, request.into_inner()).await?;
+        describe_mirrored_logs(mirror::DescribeLogsRequest) -> mirror::DescribeLogsResponse
+            = mirrors::describe(&self.broker, request.get_ref())?;
+        append_mirrored(mirror::AppendRequest) -> mirror::AppendResponse
+            = mirrors::append(&self.broker, request.into_inner()).await?;
+        describe_configs(proto::DescribeConfigsRequest) -> proto::DescribeConfigsResponse
+            = configs::describe(&self.broker, request.into_inner())?;
+        describe_replicas(proto::DescribeReplicasRequest) -> proto::DescribeReplicasResponse
+            = replicas::describe(&self.broker, request.into_inner()).await?;
+        drain_leaders(proto::DrainLeadersRequest) -> proto::DrainLeadersResponse
+            = drain::drain(&self.broker, request.into_inner()).await?;
+        probe_bucket(proto::ProbeBucketRequest) -> admin::BrokerBucket
+            = self.broker.backups()?.probe_bucket(request.into_inner()).await;
+        list_backups(admin::ListBackupsRequest) -> admin::ListBackupsResponse
+            = self.broker.backups()?.list_backups(request.into_inner()).await.map_err(Error::from)?;
+        create_backup(admin::CreateBackupRequest) -> admin::CreateBackupResponse
+            = self.broker.backups()?.create_backup(request.into_inner()).await.map_err(Error::from)?;
+        restore_cluster(admin::RestoreClusterRequest) -> admin::RestoreClusterResponse
+            = self.broker.backups()?.restore_cluster(request.into_inner()).await.map_err(Error::from)?;
+        release_hold(admin::ReleaseHoldRequest) -> admin::ReleaseHoldResponse
+            = self.broker.backups()?.release_hold(request.into_inner()).await.map_err(Error::from)?;
+        adopt_source(admin::AdoptSourceRequest) -> admin::AdoptSourceResponse
+            = self.broker.backups()?.adopt_source(request.into_inner()).await.map_err(Error::from)?;
+        verify_backups(admin::VerifyBackupsRequest) -> admin::VerifyBackupsResponse
+            = self.broker.backups()?.verify_backups(request.into_inner()).await.map_err(Error::from)?;
+        remove_folder(admin::RemoveFolderRequest) -> admin::RemoveFolderResponse
+            = self.broker.backups()?.remove_folder(request.into_inner()).await.map_err(Error::from)?;
+        mend_archives(proto::MendArchivesRequest) -> proto::MendArchivesResponse
+            = self.broker.backups()?.repair_replicas(&*self.broker, request.into_inner()).await.map_err(Error::from)?;
+    }
+
     type AppendStream = BoxStream<'static, Result<proto::AppendResponse, Status>>;
 
     async fn append(
@@ -210,41 +244,6 @@ impl proto::broker_server::Broker for InternalCalls {
         Ok(Response::new(wire::offsets::encode_response(found)))
     }
 
-    async fn find_epoch_ends(
-        &self,
-        request: Request<proto::FindEpochEndsRequest>,
-    ) -> Result<Response<proto::FindEpochEndsResponse>, Status> {
-        Ok(Response::new(records::epoch_ends(&self.broker, request.into_inner()).await?))
-    }
-
-    async fn delete_records(
-        &self,
-        request: Request<proto::DeleteRecordsRequest>,
-    ) -> Result<Response<proto::DeleteRecordsResponse>, Status> {
-        Ok(Response::new(records::delete(&self.broker, request.into_inner()).await?))
-    }
-
-    async fn describe_mirrored_logs(
-        &self,
-        request: Request<mirror::DescribeLogsRequest>,
-    ) -> Result<Response<mirror::DescribeLogsResponse>, Status> {
-        Ok(Response::new(mirrors::describe(&self.broker, request.get_ref())?))
-    }
-
-    async fn append_mirrored(
-        &self,
-        request: Request<mirror::AppendRequest>,
-    ) -> Result<Response<mirror::AppendResponse>, Status> {
-        Ok(Response::new(mirrors::append(&self.broker, request.into_inner()).await?))
-    }
-
-    async fn describe_configs(
-        &self,
-        request: Request<proto::DescribeConfigsRequest>,
-    ) -> Result<Response<proto::DescribeConfigsResponse>, Status> {
-        Ok(Response::new(configs::describe(&self.broker, request.into_inner())?))
-    }
-
     async fn count_losses(
         &self,
         request: Request<proto::CountLossesRequest>,
@@ -260,20 +259,6 @@ impl proto::broker_server::Broker for InternalCalls {
         let producer_id = self.broker.new_producer_id().await?;
         let answer = proto::InitProducerResponse { producer_id: producer_id.0, producer_epoch: 0 };
         Ok(Response::new(answer))
-    }
-
-    async fn describe_replicas(
-        &self,
-        request: Request<proto::DescribeReplicasRequest>,
-    ) -> Result<Response<proto::DescribeReplicasResponse>, Status> {
-        Ok(Response::new(replicas::describe(&self.broker, request.into_inner()).await?))
-    }
-
-    async fn drain_leaders(
-        &self,
-        request: Request<proto::DrainLeadersRequest>,
-    ) -> Result<Response<proto::DrainLeadersResponse>, Status> {
-        Ok(Response::new(drain::drain(&self.broker, request.into_inner()).await?))
     }
 
     async fn describe_storage(
@@ -293,13 +278,6 @@ impl proto::broker_server::Broker for InternalCalls {
         Ok(Response::new(proto::MaintainReplicasResponse { replicas }))
     }
 
-    async fn probe_bucket(
-        &self,
-        request: Request<proto::ProbeBucketRequest>,
-    ) -> Result<Response<admin::BrokerBucket>, Status> {
-        Ok(Response::new(self.broker.backups()?.probe_bucket(request.into_inner()).await))
-    }
-
     async fn describe_bucket(
         &self,
         _: Request<admin::DescribeBucketRequest>,
@@ -307,53 +285,11 @@ impl proto::broker_server::Broker for InternalCalls {
         Ok(Response::new(self.broker.describe_bucket().await?))
     }
 
-    async fn list_backups(
+    async fn erase_backups(
         &self,
-        request: Request<admin::ListBackupsRequest>,
-    ) -> Result<Response<admin::ListBackupsResponse>, Status> {
-        respond(self.broker.backups()?.list_backups(request.into_inner()).await)
-    }
-
-    async fn create_backup(
-        &self,
-        request: Request<admin::CreateBackupRequest>,
-    ) -> Result<Response<admin::CreateBackupResponse>, Status> {
-        respond(self.broker.backups()?.create_backup(request.into_inner()).await)
-    }
-
-    async fn restore_cluster(
-        &self,
-        request: Request<admin::RestoreClusterRequest>,
-    ) -> Result<Response<admin::RestoreClusterResponse>, Status> {
-        respond(self.broker.backups()?.restore_cluster(request.into_inner()).await)
-    }
-
-    async fn release_hold(
-        &self,
-        request: Request<admin::ReleaseHoldRequest>,
-    ) -> Result<Response<admin::ReleaseHoldResponse>, Status> {
-        respond(self.broker.backups()?.release_hold(request.into_inner()).await)
-    }
-
-    async fn adopt_source(
-        &self,
-        request: Request<admin::AdoptSourceRequest>,
-    ) -> Result<Response<admin::AdoptSourceResponse>, Status> {
-        respond(self.broker.backups()?.adopt_source(request.into_inner()).await)
-    }
-
-    async fn verify_backups(
-        &self,
-        request: Request<admin::VerifyBackupsRequest>,
-    ) -> Result<Response<admin::VerifyBackupsResponse>, Status> {
-        respond(self.broker.backups()?.verify_backups(request.into_inner()).await)
-    }
-
-    async fn remove_folder(
-        &self,
-        request: Request<admin::RemoveFolderRequest>,
-    ) -> Result<Response<admin::RemoveFolderResponse>, Status> {
-        respond(self.broker.backups()?.remove_folder(request.into_inner()).await)
+        _: Request<proto::EraseBackupsRequest>,
+    ) -> Result<Response<proto::Remainders>, Status> {
+        Ok(Response::new(self.broker.backups()?.erase_backups().await.map_err(Error::from)?))
     }
 
     async fn erase_replicas(
@@ -362,20 +298,6 @@ impl proto::broker_server::Broker for InternalCalls {
     ) -> Result<Response<proto::Remainders>, Status> {
         let proto::EraseReplicasRequest { index, topics } = request.into_inner();
         Ok(Response::new(self.broker.erase_replicas(LogIndex(index), topics).await))
-    }
-
-    async fn erase_backups(
-        &self,
-        _: Request<proto::EraseBackupsRequest>,
-    ) -> Result<Response<proto::Remainders>, Status> {
-        respond(self.broker.backups()?.erase_backups().await)
-    }
-
-    async fn mend_archives(
-        &self,
-        request: Request<proto::MendArchivesRequest>,
-    ) -> Result<Response<proto::MendArchivesResponse>, Status> {
-        respond(self.broker.backups()?.repair_replicas(&*self.broker, request.into_inner()).await)
     }
 
     async fn share(

@@ -214,6 +214,55 @@ impl Server {
 
 #[tonic::async_trait]
 impl Controller for Server {
+    thalweg_rpc::unary! { self, request;
+        hold_session(proto::HoldSessionRequest) -> hold::SessionStream
+            = hold::start(self, sender_of(&request), request.get_ref()).await?;
+        list_clients(admin::ListClientsRequest) -> admin::ListClientsResponse
+            = roll_call::list(self, request.into_inner()).await?;
+        ask_turn(proto::AskTurnRequest) -> proto::AskTurnResponse
+            = balance::ask_turn(self, sender_of(&request), request.into_inner()).await?;
+        create_mirrors(mirror::CreateMirrorsRequest) -> proto::CreateTopicsResponse
+            = mirrors::create(self, request.into_inner()).await?;
+        alter_mirrors(mirror::AlterMirrorsRequest) -> proto::AlterMirrorsResponse
+            = mirrors::alter(self, request.into_inner()).await?;
+        report_mirrors(mirror::ReportProgressRequest) -> mirror::ReportProgressResponse
+            = mirrors::report(self, request.into_inner()).await?;
+        restore_topic(proto::RestoreTopicRequest) -> proto::RestoreTopicResponse
+            = trash::restore_topic(self, request.into_inner()).await?;
+        alter_partitions(proto::AlterPartitionsRequest) -> proto::AlterPartitionsResponse
+            = replicas::alter_partitions(self, sender_of(&request), request.into_inner()).await?;
+        report_unfit_replicas(proto::ReportUnfitReplicasRequest) -> proto::ReportUnfitReplicasResponse
+            = replicas::report_unfit(self, sender_of(&request), request.into_inner()).await?;
+        reassign(proto::ReassignRequest) -> proto::ReassignResponse
+            = replicas::reassign(self, request.into_inner()).await?;
+        plan_moves(proto::PlanMovesRequest) -> proto::PlanMovesResponse
+            = balance::plan_moves(self, request.into_inner()).await?;
+        check_moves(proto::ReassignRequest) -> proto::ReassignResponse
+            = balance::check_moves(self, request.into_inner()).await?;
+        rebalance(admin::RebalanceRequest) -> proto::BalanceChanged
+            = balance::rebalance(self, request.into_inner()).await?;
+        decommission(admin::DecommissionRequest) -> proto::BalanceChanged
+            = balance::decommission(self, request.into_inner()).await?;
+        elect_preferred_leaders(proto::ElectPreferredLeadersRequest) -> proto::ElectPreferredLeadersResponse
+            = replicas::elect_preferred(self, request.into_inner()).await?;
+        elect_unclean_leaders(proto::ElectUncleanLeadersRequest) -> proto::ElectUncleanLeadersResponse
+            = unclean::elect(self, request.into_inner()).await?;
+        recover(admin::RecoverRequest) -> proto::RecoverResponse
+            = recovery::recover(self, request.into_inner()).await?;
+        alter_security(proto::AlterSecurityRequest) -> proto::AlterSecurityResponse
+            = security::alter(self, request.into_inner()).await?;
+        update_features(proto::UpdateFeaturesRequest) -> proto::UpdateFeaturesResponse
+            = features::update(self, request.into_inner()).await?;
+        move_log_starts(proto::MoveLogStartsRequest) -> proto::MoveLogStartsResponse
+            = log_starts::move_log_starts(self, sender_of(&request), request.into_inner()).await?;
+        change_archives(proto::ChangeArchivesRequest) -> proto::ChangeArchivesResponse
+            = remote_logs::change_remote_logs(self, sender_of(&request), request.into_inner()).await?;
+        change_backups(proto::ChangeBackupsRequest) -> proto::ChangeBackupsResponse
+            = remote_logs::change_backups(self, request.into_inner()).await?;
+        restore(proto::RestoreRequest) -> proto::RestoreResponse
+            = remote_logs::restore(self, request.into_inner()).await?;
+    }
+
     async fn register_node(
         &self,
         request: Request<proto::RegisterNodeRequest>,
@@ -327,33 +376,12 @@ impl Controller for Server {
 
     type HoldSessionStream = hold::SessionStream;
 
-    async fn hold_session(
-        &self,
-        request: Request<proto::HoldSessionRequest>,
-    ) -> Result<Response<hold::SessionStream>, Status> {
-        hold::start(self, sender_of(&request), request.get_ref()).await.map(Response::new)
-    }
-
-    async fn list_clients(
-        &self,
-        request: Request<admin::ListClientsRequest>,
-    ) -> Result<Response<admin::ListClientsResponse>, Status> {
-        roll_call::list(self, request.into_inner()).await.map(Response::new)
-    }
-
     async fn report_clients(
         &self,
         request: Request<proto::ReportClientsRequest>,
     ) -> Result<Response<proto::ReportClientsResponse>, Status> {
         roll_call::report(self, sender_of(&request), request.into_inner())?;
         Ok(Response::new(proto::ReportClientsResponse {}))
-    }
-
-    async fn ask_turn(
-        &self,
-        request: Request<proto::AskTurnRequest>,
-    ) -> Result<Response<proto::AskTurnResponse>, Status> {
-        balance::ask_turn(self, sender_of(&request), request.into_inner()).await.map(Response::new)
     }
 
     async fn request_shutdown(
@@ -477,34 +505,6 @@ impl Controller for Server {
         mirrors::describe(self).await.map(Response::new)
     }
 
-    async fn create_mirrors(
-        &self,
-        request: Request<mirror::CreateMirrorsRequest>,
-    ) -> Result<Response<proto::CreateTopicsResponse>, Status> {
-        mirrors::create(self, request.into_inner()).await.map(Response::new)
-    }
-
-    async fn alter_mirrors(
-        &self,
-        request: Request<mirror::AlterMirrorsRequest>,
-    ) -> Result<Response<proto::AlterMirrorsResponse>, Status> {
-        mirrors::alter(self, request.into_inner()).await.map(Response::new)
-    }
-
-    async fn report_mirrors(
-        &self,
-        request: Request<mirror::ReportProgressRequest>,
-    ) -> Result<Response<mirror::ReportProgressResponse>, Status> {
-        mirrors::report(self, request.into_inner()).await.map(Response::new)
-    }
-
-    async fn restore_topic(
-        &self,
-        request: Request<proto::RestoreTopicRequest>,
-    ) -> Result<Response<proto::RestoreTopicResponse>, Status> {
-        trash::restore_topic(self, request.into_inner()).await.map(Response::new)
-    }
-
     async fn create_partitions(
         &self,
         request: Request<proto::CreatePartitionsRequest>,
@@ -526,84 +526,12 @@ impl Controller for Server {
         Ok(Response::new(proto::CreatePartitionsResponse { topics, index: index.0 }))
     }
 
-    async fn alter_partitions(
-        &self,
-        request: Request<proto::AlterPartitionsRequest>,
-    ) -> Result<Response<proto::AlterPartitionsResponse>, Status> {
-        let sender = sender_of(&request);
-        replicas::alter_partitions(self, sender, request.into_inner()).await.map(Response::new)
-    }
-
-    async fn report_unfit_replicas(
-        &self,
-        request: Request<proto::ReportUnfitReplicasRequest>,
-    ) -> Result<Response<proto::ReportUnfitReplicasResponse>, Status> {
-        let sender = sender_of(&request);
-        replicas::report_unfit(self, sender, request.into_inner()).await.map(Response::new)
-    }
-
-    async fn reassign(
-        &self,
-        request: Request<proto::ReassignRequest>,
-    ) -> Result<Response<proto::ReassignResponse>, Status> {
-        replicas::reassign(self, request.into_inner()).await.map(Response::new)
-    }
-
-    async fn plan_moves(
-        &self,
-        request: Request<proto::PlanMovesRequest>,
-    ) -> Result<Response<proto::PlanMovesResponse>, Status> {
-        balance::plan_moves(self, request.into_inner()).await.map(Response::new)
-    }
-
-    async fn check_moves(
-        &self,
-        request: Request<proto::ReassignRequest>,
-    ) -> Result<Response<proto::ReassignResponse>, Status> {
-        balance::check_moves(self, request.into_inner()).await.map(Response::new)
-    }
-
     async fn describe_balance(
         &self,
         request: Request<admin::DescribeBalanceRequest>,
     ) -> Result<Response<admin::DescribeBalanceResponse>, Status> {
         let described = balance::describe(self, request.into_inner()).await;
         described.map(Response::new).map_err(|error| self.status(error))
-    }
-
-    async fn rebalance(
-        &self,
-        request: Request<admin::RebalanceRequest>,
-    ) -> Result<Response<proto::BalanceChanged>, Status> {
-        balance::rebalance(self, request.into_inner()).await.map(Response::new)
-    }
-
-    async fn decommission(
-        &self,
-        request: Request<admin::DecommissionRequest>,
-    ) -> Result<Response<proto::BalanceChanged>, Status> {
-        balance::decommission(self, request.into_inner()).await.map(Response::new)
-    }
-
-    async fn elect_preferred_leaders(
-        &self,
-        request: Request<proto::ElectPreferredLeadersRequest>,
-    ) -> Result<Response<proto::ElectPreferredLeadersResponse>, Status> {
-        replicas::elect_preferred(self, request.into_inner()).await.map(Response::new)
-    }
-
-    async fn elect_unclean_leaders(
-        &self,
-        request: Request<proto::ElectUncleanLeadersRequest>,
-    ) -> Result<Response<proto::ElectUncleanLeadersResponse>, Status> {
-        unclean::elect(self, request.into_inner()).await.map(Response::new)
-    }
-
-    async fn recover(
-        &self,
-        request: Request<admin::RecoverRequest>,
-    ) -> Result<Response<proto::RecoverResponse>, Status> {
-        recovery::recover(self, request.into_inner()).await.map(Response::new)
     }
 
     async fn alter_configs(
@@ -620,20 +548,6 @@ impl Controller for Server {
             .map(|result| proto::AlteredResource { error: result.err().to_detail() })
             .collect();
         Ok(Response::new(proto::AlterConfigsResponse { resources, index: index.0 }))
-    }
-
-    async fn alter_security(
-        &self,
-        request: Request<proto::AlterSecurityRequest>,
-    ) -> Result<Response<proto::AlterSecurityResponse>, Status> {
-        security::alter(self, request.into_inner()).await.map(Response::new)
-    }
-
-    async fn update_features(
-        &self,
-        request: Request<proto::UpdateFeaturesRequest>,
-    ) -> Result<Response<proto::UpdateFeaturesResponse>, Status> {
-        features::update(self, request.into_inner()).await.map(Response::new)
     }
 
     async fn allocate_producer_ids(
@@ -654,36 +568,6 @@ impl Controller for Server {
             first_producer_id: block.first.0,
             count: block.count,
         }))
-    }
-
-    async fn move_log_starts(
-        &self,
-        request: Request<proto::MoveLogStartsRequest>,
-    ) -> Result<Response<proto::MoveLogStartsResponse>, Status> {
-        let sender = sender_of(&request);
-        log_starts::move_log_starts(self, sender, request.into_inner()).await.map(Response::new)
-    }
-
-    async fn change_archives(
-        &self,
-        request: Request<proto::ChangeArchivesRequest>,
-    ) -> Result<Response<proto::ChangeArchivesResponse>, Status> {
-        let sender = sender_of(&request);
-        remote_logs::change_remote_logs(self, sender, request.into_inner()).await.map(Response::new)
-    }
-
-    async fn change_backups(
-        &self,
-        request: Request<proto::ChangeBackupsRequest>,
-    ) -> Result<Response<proto::ChangeBackupsResponse>, Status> {
-        remote_logs::change_backups(self, request.into_inner()).await.map(Response::new)
-    }
-
-    async fn restore(
-        &self,
-        request: Request<proto::RestoreRequest>,
-    ) -> Result<Response<proto::RestoreResponse>, Status> {
-        remote_logs::restore(self, request.into_inner()).await.map(Response::new)
     }
 
     async fn describe_quorum(

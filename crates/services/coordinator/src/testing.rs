@@ -5,15 +5,13 @@ use std::time::Duration;
 
 use thalweg_controller_client::{ControllerClient, NodeSession, SessionOptions};
 use thalweg_env::{SeededRandom, SystemClock};
-use thalweg_metadata_core::{
-    Image, LeaderRecovery, NodeRole, Partition, Position, Record, Registration, SupportedFeatures,
-};
+use thalweg_metadata_core::{Image, NodeRole, Partition, Position, Record, Registration, samples};
 use thalweg_metadata_feed::Feed;
 use thalweg_routes::{RoutedBrokers, RoutedOptions};
 use thalweg_rpc::channel;
 use thalweg_types::{
-    BrokerEpoch, CoordinatorEpoch, DirId, Durability, IncarnationId, LeaderEpoch, Moment, NodeId,
-    OFFSETS_TOPIC, PartitionEpoch, PartitionIndex, TRANSACTIONS_TOPIC, TopicId, TopicName, Uuid,
+    CoordinatorEpoch, DirId, IncarnationId, LeaderEpoch, Moment, NodeId, OFFSETS_TOPIC,
+    PartitionEpoch, PartitionIndex, TRANSACTIONS_TOPIC, TopicId, TopicName, Uuid,
 };
 
 use crate::coordinator::{Coordinator, CoordinatorOptions, Parts};
@@ -25,35 +23,13 @@ pub(crate) fn image() -> Image {
     let (topic_id, partition) = (TopicId(Uuid::from_bytes([1; 16])), PartitionIndex(0));
     let state = Partition {
         replicas: vec![NodeId(1)],
-        adding: Vec::new(),
-        removing: Vec::new(),
         isr: vec![NodeId(1)],
-        elr: Vec::new(),
-        leader: None,
         leader_epoch: LeaderEpoch(1),
         partition_epoch: PartitionEpoch(1),
-        min_isr: 1,
-        durability: Durability::Fsync,
-        recovery: LeaderRecovery::Recovered,
-        unclean_epoch: None,
-        unproven: Vec::new(),
-        added_at: None,
-        factor_range: None,
+        ..samples::partition()
     };
-    let node = Registration {
-        node_id: NODE,
-        role: NodeRole::Coordinator,
-        dir_id: DirId(Uuid::from_bytes([7; 16])),
-        incarnation: IncarnationId(Uuid::from_bytes([7; 16])),
-        broker_epoch: Some(BrokerEpoch(1)),
-        endpoints: Vec::new(),
-        rack: None,
-        features: SupportedFeatures::known(),
-        fingerprint: None,
-        fenced: false,
-        shutting_down_at: None,
-        degraded: None,
-    };
+    let node =
+        Registration { node_id: NODE, role: NodeRole::Coordinator, ..samples::registration(7) };
     let name = TopicName::new(OFFSETS_TOPIC).unwrap();
     let epoch = CoordinatorEpoch(1);
     let mut image = Image::default();

@@ -1,5 +1,7 @@
 //! Inputs made of other inputs: bit flips, cuts, splices, lengths that lie. The same seed gives the same inputs.
 
+use thalweg_dice::Dice;
+
 /// Numbers that a length, a count or an offset is most often wrong by.
 const NUMBERS: [i64; 16] = [
     0,
@@ -26,29 +28,17 @@ const INPUT_BYTES_MAX: usize = 16 * 1024;
 /// A deterministic stream of inputs.
 #[derive(Debug)]
 pub struct Mutator {
-    state: u64,
+    dice: Dice,
 }
 
 impl Mutator {
     pub fn new(seed: u64) -> Self {
-        Self { state: seed }
-    }
-
-    /// The next number (splitmix64).
-    fn next(&mut self) -> u64 {
-        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.state;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        Self { dice: Dice::new(seed) }
     }
 
     /// A number below `bound`; 0 when that is 0.
     fn below(&mut self, bound: usize) -> usize {
-        if bound == 0 {
-            return 0;
-        }
-        usize::try_from(self.next() % bound as u64).unwrap_or(0)
+        if bound == 0 { 0 } else { self.dice.index(bound) }
     }
 
     /// An input made of one or two of `inputs`, which must not be empty, by one to four changes.
@@ -83,7 +73,7 @@ impl Mutator {
 
     fn set_byte(&mut self, input: &mut [u8]) {
         let at = self.below(input.len());
-        let value = self.next().to_le_bytes()[0];
+        let value = self.dice.bits().to_le_bytes()[0];
         if let Some(byte) = input.get_mut(at) {
             *byte = value;
         }
@@ -113,7 +103,7 @@ impl Mutator {
 
     fn insert(&mut self, input: &mut Vec<u8>) {
         let at = self.below(input.len() + 1);
-        let value = if self.below(2) == 0 { 0 } else { self.next().to_le_bytes()[0] };
+        let value = if self.below(2) == 0 { 0 } else { self.dice.bits().to_le_bytes()[0] };
         let count = 1 + self.below(16);
         input.splice(at..at, std::iter::repeat_n(value, count));
     }

@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use thalweg_invariants::EPOCHS;
 use thalweg_metadata_core::{
-    AlterConfigs, AlterPartition, Candidate, ConfigAlteration, ConfigChange, ConfigTarget,
-    CreateTopic, DiskPast, ElectUnclean, Endpoint, Heartbeat, Image, LeaderRecovery, NodeRole,
-    Partition, PartitionReference, Policy, Position, Reassign, Record, RegisterNode,
-    SupportedFeatures,
+    AlterConfigs, Candidate, ConfigAlteration, ConfigChange, ConfigTarget, CreateTopic, DiskPast,
+    ElectUnclean, Endpoint, Heartbeat, Image, Partition, PartitionReference, Policy, Position,
+    Reassign, Record, RegisterNode, samples,
 };
 use thalweg_replication_core as core;
+use thalweg_replication_metadata::{alteration, peers, registration};
 use thalweg_types::{
     BrokerEpoch, ClusterId, DirId, Durability, IncarnationId, LeaderEpoch, LogIndex, NodeId,
     PartitionIndex, TopicId, TopicIdPartition, Uuid,
@@ -82,7 +82,7 @@ impl Controller {
         durability: Durability,
         min_isr: u32,
     ) {
-        let durability = spelled(durability);
+        let durability = &durability.to_string();
         let topic = CreateTopic {
             name: TOPIC.to_owned(),
             partition_count: -1,
@@ -141,7 +141,7 @@ impl Controller {
             }
             let peers = peers(&self.image, after);
             let candidates = after.isr.iter().chain(&after.elr).copied().collect();
-            let partition = translate(after);
+            let partition = registration(after);
             let view = View { index: index.0, partition, peers, candidates };
             self.views.push(Arc::new(view));
         }
@@ -155,23 +155,14 @@ impl Controller {
         let incarnations = follows.filter(|_| health != Health::Restored).into_iter().collect();
         let incarnation = u128::from(self.index());
         let request = RegisterNode {
-            role: NodeRole::Broker,
-            dir_id: dir_id(node),
-            incarnation: IncarnationId(uuid(100 + incarnation)),
-            cluster_id: None,
-            node_id: None,
-            accept_empty_dir: false,
-            previous_broker_epoch: None,
             endpoints: vec![Endpoint {
                 listener: Endpoint::INTERNAL.to_owned(),
                 host: "broker".to_owned(),
                 port: 1,
             }],
-            rack: None,
-            features: SupportedFeatures::known(),
-            sender: None,
             past: Some(DiskPast { incarnations, follows, ..DiskPast::default() }),
             suspect: (health == Health::Damaged).then(partition_id).into_iter().collect(),
+            ..samples::register_node(dir_id(node), IncarnationId(uuid(100 + incarnation)))
         };
         let decision = self.image.decide_register_node(&request).expect("a good registration");
         self.commit(&decision.records);
@@ -193,21 +184,11 @@ impl Controller {
     }
 
     pub(crate) fn alter(&mut self, proposal: &core::Proposal) -> core::AlterOutcome {
-        let request = AlterPartition {
-            id: partition_id(),
-            leader: proposal.leader,
-            broker_epoch: proposal.broker_epoch,
-            leader_epoch: proposal.leader_epoch,
-            partition_epoch: proposal.partition_epoch,
-            isr: proposal.isr.clone(),
-            recovering: proposal.recovering,
-            unfit: proposal.unfit.clone(),
-            proven: proposal.proven.clone(),
-        };
+        let request = alteration(partition_id(), proposal);
         let mut decision = self.image.decide_alter_partitions(&[request], &self.policy);
         self.commit(&decision.records);
         match decision.response.pop() {
-            Some(Ok(state)) => core::AlterOutcome::Committed(translate(&state)),
+            Some(Ok(state)) => core::AlterOutcome::Committed(registration(&state)),
             Some(Err(error)) => core::AlterOutcome::Refused(error.code()),
             None => core::AlterOutcome::Lost,
         }
@@ -233,7 +214,7 @@ impl Controller {
     }
 
     pub(crate) fn set_durability(&mut self, durability: Durability) {
-        self.configure("thalweg.durability", spelled(durability));
+        self.configure("thalweg.durability", &durability.to_string());
     }
 
     /// To none: the reassignment under way is cancelled.
@@ -280,41 +261,4 @@ impl Controller {
         let decision = self.image.decide_alter_configs(&request, &self.policy);
         self.commit(&decision.records);
     }
-}
-
-fn spelled(durability: Durability) -> &'static str {
-    match durability {
-        Durability::Fsync => "fsync",
-        Durability::Replicated => "replicated",
-    }
-}
-
-/// A registration as replicas see it.
-fn translate(state: &Partition) -> core::Partition {
-    core::Partition {
-        leader: state.leader,
-        leader_epoch: state.leader_epoch,
-        partition_epoch: state.partition_epoch,
-        replicas: state.replicas.clone(),
-        isr: state.isr.clone(),
-        eligible: state.elr.clone(),
-        min_isr: state.min_isr,
-        durability: state.durability,
-        unproven: state.unproven.clone(),
-        recovering: state.recovery == LeaderRecovery::Recovering,
-        unclean_epoch: state.unclean_epoch,
-    }
-}
-
-/// The assigned replicas that are registered.
-fn peers(image: &Image, state: &Partition) -> Vec<core::Peer> {
-    let nodes = state.replicas.iter().filter_map(|id| image.node(*id));
-    nodes
-        .map(|node| core::Peer {
-            node: node.id,
-            broker_epoch: node.broker_epoch,
-            dir_id: node.dir_id,
-            live: node.is_live(),
-        })
-        .collect()
 }

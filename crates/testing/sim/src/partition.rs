@@ -1,41 +1,11 @@
-//! From the image to what replication goes by, and to where things are.
+//! From the image to the config of a log, and to where things are.
 
 use thalweg_log_core::{CleanupPolicy, LogConfig};
-use thalweg_metadata_core::{Image, LeaderRecovery, Partition};
-use thalweg_replication_core::{self as replication, Peer};
+use thalweg_metadata_core::{Image, Partition};
 use thalweg_types::{NodeId, TopicIdPartition, TopicPartition};
 
 use crate::message::Host;
 use crate::plan::Compaction;
-
-/// The registration of a partition.
-pub(crate) fn of_image(state: &Partition) -> replication::Partition {
-    replication::Partition {
-        leader: state.leader,
-        leader_epoch: state.leader_epoch,
-        partition_epoch: state.partition_epoch,
-        replicas: state.replicas.clone(),
-        isr: state.isr.clone(),
-        eligible: state.elr.clone(),
-        min_isr: state.min_isr,
-        durability: state.durability,
-        unproven: state.unproven.clone(),
-        recovering: state.recovery == LeaderRecovery::Recovering,
-        unclean_epoch: state.unclean_epoch,
-    }
-}
-
-/// Its registered replicas.
-pub(crate) fn peers(image: &Image, state: &Partition) -> Vec<Peer> {
-    let registered = state.replicas.iter().filter_map(|id| image.node(*id));
-    let peer = |node: &std::sync::Arc<thalweg_metadata_core::Node>| Peer {
-        node: node.id,
-        broker_epoch: node.broker_epoch,
-        dir_id: node.dir_id,
-        live: node.is_live() && !image.is_kept_out(node.id, state),
-    };
-    registered.map(peer).collect()
-}
 
 /// Small segments, so that rolling and retention happen; a run is over in minutes.
 pub(crate) fn log_config(state: &Partition, retention_bytes: Option<u64>) -> LogConfig {

@@ -1,8 +1,9 @@
 //! Randomness from the seed, one stream per component: a draw more in one of them does not shift what the others get.
 
-/// A splitmix64 stream.
+use thalweg_dice::Dice;
+
 #[derive(Debug, Clone)]
-pub(crate) struct Rng(u64);
+pub(crate) struct Rng(Dice);
 
 impl Rng {
     /// The stream of the component `label` in the run of `seed`.
@@ -10,17 +11,13 @@ impl Rng {
         let mixed = label.bytes().fold(seed ^ 0x9e37_79b9_7f4a_7c15, |hash, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
         });
-        let mut rng = Self(mixed);
+        let mut rng = Self(Dice::new(mixed));
         rng.next();
         rng
     }
 
     pub(crate) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        self.0.bits()
     }
 
     /// From 0 up to, not including, `bound`; 0 when the bound is 0.

@@ -8,6 +8,7 @@ use std::fmt;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
+use thalweg_dice::Dice;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
 
@@ -15,7 +16,6 @@ use crate::assert_in_time;
 use crate::checker::{Verdict, check};
 use crate::client::Client;
 use crate::cluster::Cluster;
-use crate::dice::Dice;
 use crate::history::{History, Outcome};
 use crate::load::crowd::{Crowd, Target};
 use crate::network::{Fault, Party};

@@ -61,7 +61,7 @@ const AWAY: Duration = Duration::from_secs(12);
 const DEAD: Duration = Duration::from_secs(1);
 
 /// What is done, in this order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::VariantArray)]
 pub enum Step {
     KillBroker,
     /// Its process stands still, and goes on later.
@@ -81,21 +81,6 @@ pub enum Step {
     RollingRestart,
     /// All containers are removed and made again on the same volumes. Clients are unserved meanwhile.
     DownAndUp,
-}
-
-impl Step {
-    pub const ALL: [Self; 10] = [
-        Self::KillBroker,
-        Self::PauseBroker,
-        Self::DisconnectBroker,
-        Self::KillController,
-        Self::KillGateway,
-        Self::KillOneOfTwoGateways,
-        Self::ScaleUp,
-        Self::ScaleDown,
-        Self::RollingRestart,
-        Self::DownAndUp,
-    ];
 }
 
 /// What was seen.

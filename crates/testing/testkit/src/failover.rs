@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use crate::client::Client;
 use crate::members::{Member, What, now};
-use crate::process::{self, PATIENCE};
+use crate::process::{self, PATIENCE, Running};
 use crate::rate::Rate;
 use crate::wait::{wait_repeatable, wait_until};
 
@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_millis(2);
 /// A librdkafka producer with default settings: the verb `trickle` of `clients/README.md`. Killed when it is dropped.
 #[derive(Debug)]
 pub struct Trickle {
-    process: Child,
+    process: Running,
     reports: Arc<Mutex<Reports>>,
     reader: Option<JoinHandle<()>>,
 }
@@ -40,8 +40,8 @@ impl Trickle {
     pub fn start(librdkafka: &Client, kafka: impl ToString, topic: &str, rate: Rate) -> Self {
         let pause_ms = rate.pause(PAUSE).as_millis().to_string();
         let mut command = librdkafka.command(kafka, "trickle", &[topic, &pause_ms]);
-        let mut process = command.stdout(Stdio::piped()).spawn().expect("the client starts");
-        let lines = BufReader::new(process.stdout.take().expect("its output is piped")).lines();
+        let mut process = Running::start(command.stdout(Stdio::piped()));
+        let lines = BufReader::new(process.0.stdout.take().expect("its output is piped")).lines();
         let reports = Arc::new(Mutex::new(Reports::default()));
         let shared = Arc::clone(&reports);
         let read = move || lines.map_while(Result::ok).for_each(|line| shared.lock().add(line));
@@ -96,9 +96,9 @@ impl Trickle {
     /// # Panics
     /// When a record has failed or was not read.
     pub fn finish(mut self, groups: &[Vec<Member>]) {
-        let asked = Command::new("kill").args(["-TERM", &self.process.id().to_string()]).status();
+        let asked = Command::new("kill").args(["-TERM", &self.process.0.id().to_string()]).status();
         assert!(asked.is_ok_and(|status| status.success()));
-        let status = process::wait(&mut self.process, PATIENCE);
+        let status = process::wait(&mut self.process.0, PATIENCE);
         assert!(status.expect("the producer ends in time").success());
         self.reader.take().expect("it finishes once").join().expect("no reader panics");
         let reports = self.reports.lock();
@@ -114,14 +114,6 @@ impl Trickle {
                 reports.ends.iter().all(|(partition, end)| next.get(partition) >= Some(end))
             });
         }
-    }
-}
-
-impl Drop for Trickle {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

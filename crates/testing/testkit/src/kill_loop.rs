@@ -4,9 +4,9 @@ use std::fmt;
 use std::thread;
 use std::time::Duration;
 
+use crate::Dice;
 use crate::checker::{Verdict, check};
 use crate::client::Client;
-use crate::dice::Dice;
 use crate::load::crowd::{Crowd, Target};
 use crate::rate::Rate;
 use crate::server::Server;

@@ -5,7 +5,6 @@
 //! other people's client libraries behind small command-line programs (`clients/README.md`). A tool that is not installed makes its test [skip](skip()) with a recorded reason, or fail where nothing may be
 //! skipped.
 
-pub mod allocations;
 mod apache_kafka;
 mod client;
 pub mod cluster;
@@ -13,7 +12,6 @@ pub mod cluster_loop;
 pub mod container_run;
 pub mod containers;
 mod crash;
-mod dice;
 pub mod documents;
 pub mod failover;
 mod folder;
@@ -56,7 +54,6 @@ pub use client::{
 pub use cluster::{Cluster, Shape};
 pub use cluster_loop::{Plan, Trouble, cluster_loop, under_load};
 pub use container_run::Step;
-pub use dice::Dice;
 pub use folder::Folder;
 pub use grpcurl::Grpcurl;
 pub use kafka_tools::KafkaTools;
@@ -75,6 +72,7 @@ pub use skip::skip;
 pub use small_disk::{FileSystem, Frozen, SmallDisk};
 pub use steady::SteadyLoad;
 pub use thalweg_checker::{self as checker, history, incompressible};
+pub use thalweg_dice::Dice;
 #[cfg(target_os = "linux")]
 pub use throttle::Throttle;
 pub use transaction_loop::{Program, TransactionReport, transaction_loop};

@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 pub use drive::{Cache, Drive};
 pub use machines::Layout;
 
+use crate::Dice;
 use crate::checker::{Verdict, check};
 use crate::client::{Client, Library};
-use crate::dice::Dice;
 use crate::load::crowd::{Crowd, Target};
 use crate::network::Party;
 use crate::operator::Operator as _;

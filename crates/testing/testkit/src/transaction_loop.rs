@@ -15,12 +15,12 @@ use std::time::Duration;
 pub use program::Program;
 
 use tempfile::TempDir;
+use thalweg_dice::Dice;
 use thalweg_kafka::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 
 use crate::checker::{Verdict, check_transactions};
 use crate::client::{Client, Library};
 use crate::cluster::{Cluster, Shape};
-use crate::dice::Dice;
 use crate::history::Clock;
 use crate::history::transactions::{Read, TransactionHistory};
 use crate::network::Party;

@@ -78,7 +78,7 @@ impl Graph {
         }
         let workspace = metadata.workspace_packages().into_iter().map(|package| {
             let folder = package.manifest_path.ancestors().nth(2).and_then(|it| it.file_name());
-            (package.name.to_string(), folder.and_then(Floor::of_folder))
+            (package.name.to_string(), folder.and_then(|folder| folder.parse().ok()))
         });
         Self { workspace: workspace.collect(), normal }
     }

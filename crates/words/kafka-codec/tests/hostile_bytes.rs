@@ -1,19 +1,18 @@
 //! Bytes from nowhere: whatever is decoded, the answer is a value or a typed error, and memory stays in proportion to the input.
 
-#[path = "support/peak.rs"]
-mod peak;
 #[path = "support/sample.rs"]
 #[macro_use]
 mod sample;
 
 use bytes::{BufMut, BytesMut};
 use sample::{Sample, Source};
+use thalweg_allocations::{Counting, peak};
 use thalweg_kafka_codec::messages::MetadataRequest;
 use thalweg_kafka_codec::messages::metadata::MetadataRequestTopic;
 use thalweg_kafka_codec::{ApiKey, DecodeError, Message, Reader, Request, Writer};
 
 #[global_allocator]
-static ALLOCATOR: peak::Counting = peak::Counting;
+static ALLOCATOR: Counting = Counting;
 
 fn encode<M: Message + Sample>(version: i16, seed: u64) -> Vec<u8> {
     let mut writer = Writer::new();
@@ -24,7 +23,7 @@ fn encode<M: Message + Sample>(version: i16, seed: u64) -> Vec<u8> {
 
 /// Decodes under the allocation guard: at most 8 times the input and 64 KiB, and for a small input 25 times more, up to 4 MiB.
 fn decode<M: Message>(version: i16, input: &[u8]) -> Result<(), DecodeError> {
-    let (result, peak_bytes) = peak::of(|| {
+    let (result, peak_bytes) = peak(|| {
         let mut reader = Reader::new(BytesMut::from(input));
         let message = M::decode(version, &mut reader);
         message.and_then(|message| reader.finish().map(|()| drop(message)))
@@ -126,7 +125,7 @@ fn metadata(version: i16, body: &[u8]) -> Result<Request, DecodeError> {
 
 #[test]
 fn impossible_counts_are_refused_before_anything_is_allocated() {
-    let (result, peak_bytes) = peak::of(|| metadata(0, &i32::MAX.to_be_bytes()));
+    let (result, peak_bytes) = peak(|| metadata(0, &i32::MAX.to_be_bytes()));
     assert_eq!(result, Err(DecodeError::TooManyElements { count: 0x7fff_ffff, remaining: 0 }));
     assert!(peak_bytes < 1024, "{peak_bytes}");
     assert_eq!(metadata(0, &(-1_i32).to_be_bytes()), Err(DecodeError::Null));

@@ -1,8 +1,7 @@
 //! What the history says of a cluster, and which node writes it.
 
 use thalweg_metadata_core::{
-    CreateTopic, Endpoint, Heartbeat, NodeRole, Policy, Position, Record, RegisterNode,
-    SupportedFeatures,
+    CreateTopic, Endpoint, Heartbeat, Policy, Position, Record, RegisterNode, samples,
 };
 use thalweg_types::{ClusterId, DirId, IncarnationId, LogIndex, TopicId, Uuid};
 
@@ -31,23 +30,12 @@ impl Cluster {
         }]);
         for id in 1..=3 {
             let request = RegisterNode {
-                role: NodeRole::Broker,
-                dir_id: DirId(uuid(10 + id)),
-                incarnation: IncarnationId(uuid(20 + id)),
-                cluster_id: None,
-                node_id: None,
-                accept_empty_dir: false,
-                previous_broker_epoch: None,
                 endpoints: vec![Endpoint {
                     listener: Endpoint::INTERNAL.to_owned(),
                     host: format!("h{id}"),
                     port: 1,
                 }],
-                rack: None,
-                features: SupportedFeatures::known(),
-                sender: None,
-                past: None,
-                suspect: BTreeSet::new(),
+                ..samples::register_node(DirId(uuid(10 + id)), IncarnationId(uuid(20 + id)))
             };
             cluster.commit(cluster.image.decide_register_node(&request).unwrap().records);
             cluster.revive(id);

@@ -31,7 +31,7 @@ impl Group {
             group: self.id.clone(),
             error: ErrorCode::None,
             error_message: None,
-            state: self.state.name(),
+            state: self.state.into_str(),
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
             members: self.members.iter().map(describe).collect(),
             protocol,
@@ -42,7 +42,7 @@ impl Group {
         ListedGroup {
             group: self.id.clone(),
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
-            state: self.state.name(),
+            state: self.state.into_str(),
             group_type: GROUP_TYPE,
         }
     }

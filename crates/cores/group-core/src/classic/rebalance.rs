@@ -12,8 +12,8 @@ impl Group {
         debug_assert!(
             state.may_follow(&self.state),
             "{} after {}",
-            state.name(),
-            self.state.name()
+            state.into_str(),
+            self.state.into_str()
         );
         self.state = state;
         self.state_since = step.now.wall;

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use thalweg_types::{MemberId, Moment};
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(const_into_str)]
 pub(super) enum State {
     /// Without members.
     Empty,
@@ -44,17 +45,6 @@ pub(super) struct SyncPhase {
 }
 
 impl State {
-    /// As Kafka's tools spell it.
-    pub(super) fn name(&self) -> &'static str {
-        match self {
-            Self::Empty => "Empty",
-            Self::PreparingRebalance(_) => "PreparingRebalance",
-            Self::CompletingRebalance(_) => "CompletingRebalance",
-            Self::Stable(_) => "Stable",
-            Self::Dead => "Dead",
-        }
-    }
-
     /// Whether the transition from `previous` to this state is allowed.
     pub(super) fn may_follow(&self, previous: &Self) -> bool {
         match self {
@@ -82,8 +72,8 @@ mod tests {
         let states = [State::Empty, preparing(), completing(), stable(), State::Dead];
         let mut allowed = Vec::new();
         for from in &states {
-            let to = states.iter().filter(|to| to.may_follow(from)).map(State::name);
-            allowed.push((from.name(), to.collect::<Vec<_>>()));
+            let to = states.iter().filter(|to| to.may_follow(from)).map(State::into_str);
+            allowed.push((from.into_str(), to.collect::<Vec<_>>()));
         }
         assert_eq!(
             allowed,

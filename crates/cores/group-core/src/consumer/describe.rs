@@ -38,7 +38,7 @@ impl Group {
             group: self.id.clone(),
             error: ErrorCode::None,
             error_message: None,
-            state: self.state().name(),
+            state: self.state().into_str(),
             group_epoch: self.epoch,
             assignment_epoch: self.assignment_epoch,
             assignor: self.assignor(config.consumer_assignor).name().into(),

@@ -207,7 +207,7 @@ impl AnyGroup {
             Self::Streams(group) => ("streams", group.state()),
         };
         let (group, protocol_type) = (id.clone(), Arc::from(name));
-        ListedGroup { group, protocol_type, state: state.name(), group_type: name }
+        ListedGroup { group, protocol_type, state: state.into_str(), group_type: name }
     }
 
     /// Checks that the group may be deleted. After success the caller must remove it.

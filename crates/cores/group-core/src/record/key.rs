@@ -10,7 +10,7 @@ use thalweg_types::{GroupId, MemberId, PartitionIndex, TopicName};
 use super::{DecodeError, topic_name};
 
 /// The kinds that we read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::FromRepr)]
 #[repr(i16)]
 pub(super) enum Kind {
     LegacyOffset = 0,
@@ -61,38 +61,6 @@ pub struct RegularExpressionKey {
 }
 
 impl Kind {
-    const ALL: [Self; 24] = [
-        Self::LegacyOffset,
-        Self::Offset,
-        Self::Group,
-        Self::ConsumerGroup,
-        Self::ConsumerTopics,
-        Self::ConsumerMember,
-        Self::TargetEpoch,
-        Self::Target,
-        Self::CurrentAssignment,
-        Self::RegularExpression,
-        Self::StreamsGroup,
-        Self::StreamsMember,
-        Self::StreamsTargetEpoch,
-        Self::StreamsTarget,
-        Self::StreamsCurrent,
-        Self::StreamsTopology,
-        Self::FirstUse,
-        Self::MarkerAuthor,
-        Self::PendingOffset,
-        Self::ShareMember,
-        Self::ShareGroup,
-        Self::SharePartitionBlock,
-        Self::SharePartitionHead,
-        Self::ShareTopic,
-    ];
-
-    pub(super) fn from_code(code: i16) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| *kind as i16 == code)
-    }
-
-    /// The error for a value with an unknown version.
     pub(super) fn unsupported(self, version: i16) -> DecodeError {
         DecodeError::UnsupportedVersion { kind: self as i16, version }
     }

@@ -289,7 +289,7 @@ impl Group {
         });
         let state = self.state();
         Described {
-            state: state.name(),
+            state: state.into_str(),
             not_ready_reason: problem.filter(|_| state == State::NotReady).map(|it| it.detail),
             group_epoch: self.metadata.epoch,
             assignment_epoch: self.assignment_epoch,

@@ -97,7 +97,7 @@ pub(super) fn effective_min_isr(configured: Option<u32>, replica_count: usize) -
 
 impl Partition {
     /// A new partition: its live replicas are in sync, the first of them leads. At least one must be live.
-    pub(super) fn new(
+    pub(crate) fn new(
         replicas: Vec<NodeId>,
         is_live: impl Fn(NodeId) -> bool,
         min_in_sync_replicas: Option<u32>,

@@ -451,7 +451,7 @@ impl Image {
 }
 
 impl RegisterNode {
-    pub(super) fn as_node(&self, node_id: NodeId) -> Registration {
+    pub(crate) fn as_node(&self, node_id: NodeId) -> Registration {
         Registration {
             node_id,
             role: self.role,

@@ -9,6 +9,7 @@ use thalweg_types::{
 
 use super::*;
 use crate::features::SupportedFeatures;
+use crate::samples;
 use crate::{
     ConfigResource, Defaults, Endpoint, Key, NodeRole, Partition, Position, RegisterNode,
     StaticConfigs,
@@ -200,23 +201,12 @@ impl Cluster {
 
 fn broker(disk: u32) -> RegisterNode {
     RegisterNode {
-        role: NodeRole::Broker,
-        dir_id: DirId(uuid(disk)),
-        incarnation: IncarnationId(uuid(500)),
-        cluster_id: None,
-        node_id: None,
-        accept_empty_dir: false,
-        previous_broker_epoch: None,
         endpoints: vec![Endpoint {
             listener: Endpoint::KAFKA.to_owned(),
             host: "127.0.0.1".to_owned(),
             port: 9092 + u16::try_from(disk).unwrap(),
         }],
-        rack: None,
-        features: SupportedFeatures::known(),
-        sender: None,
-        past: None,
-        suspect: BTreeSet::new(),
+        ..samples::register_node(DirId(uuid(disk)), IncarnationId(uuid(500)))
     }
 }
 

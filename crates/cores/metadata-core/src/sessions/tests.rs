@@ -1,15 +1,13 @@
 //! Sessions on a cluster of two brokers.
 
-use std::collections::BTreeSet;
-
 use thalweg_invariants::Plant;
 use thalweg_types::{ClusterId, DirId, IncarnationId, Uuid};
 
 use super::*;
 use crate::decide::{Heartbeat, Policy};
-use crate::features::SupportedFeatures;
 use crate::image::Position;
 use crate::record::{Endpoint, NodeRole, Record};
+use crate::samples;
 
 const TIMING: SessionTiming = SessionTiming { timeout_ms: 9_000, return_ms: 1_000 };
 
@@ -19,23 +17,12 @@ fn uuid(number: u8) -> Uuid {
 
 fn registration(disk: u8, process: u8) -> RegisterNode {
     RegisterNode {
-        role: NodeRole::Broker,
-        dir_id: DirId(uuid(disk)),
-        incarnation: IncarnationId(uuid(process)),
-        cluster_id: None,
-        node_id: None,
-        accept_empty_dir: false,
-        previous_broker_epoch: None,
         endpoints: vec![Endpoint {
             listener: Endpoint::KAFKA.to_owned(),
             host: "127.0.0.1".to_owned(),
             port: 9092,
         }],
-        rack: None,
-        features: SupportedFeatures::known(),
-        sender: None,
-        past: None,
-        suspect: BTreeSet::new(),
+        ..samples::register_node(DirId(uuid(disk)), IncarnationId(uuid(process)))
     }
 }
 

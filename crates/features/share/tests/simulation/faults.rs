@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use thalweg_dice::Dice;
 use thalweg_kafka::Response;
 use thalweg_kafka::messages::AlterShareGroupOffsetsRequest;
 use thalweg_kafka::messages::alter_share_group_offsets::{AskedPartition, AskedTopic};
 use thalweg_types::{IsolationLevel, Offset};
 
 use crate::coordinator;
-use crate::dice::Dice;
 use crate::world::{GROUP, NODES, Sim, TOPIC, World, pause};
 
 /// Returns when the time is over and no reset is under way.

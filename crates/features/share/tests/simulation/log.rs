@@ -1,14 +1,13 @@
 //! A partition's log: real batches, and what the producer knows about their records.
 
 use bytes::{Bytes, BytesMut};
+use thalweg_dice::Dice;
 use thalweg_record::{BatchBuilder, RecordHeader, control_batch, stamp};
 use thalweg_share_core::{DELIVER_AT_HEADER, Hidden, Read};
 use thalweg_types::{
     AbortedRange, CompressionType, CoordinatorEpoch, IsolationLevel, LeaderEpoch, Marker, Offset,
     ProducerEpoch, ProducerId, Sequence, Timestamp, TransactionProtocol, TransactionResult,
 };
-
-use crate::dice::Dice;
 
 const PRODUCER: ProducerId = ProducerId(7);
 

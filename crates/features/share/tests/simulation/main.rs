@@ -12,7 +12,6 @@
 
 mod checker;
 mod coordinator;
-mod dice;
 mod faults;
 mod host;
 mod log;

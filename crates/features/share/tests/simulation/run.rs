@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::hash::Hasher as _;
 use std::sync::Arc;
 
+use thalweg_dice::Dice;
 use thalweg_share::SharePartitionManager;
 use tokio::task::JoinSet;
 
-use crate::dice::Dice;
 use crate::faults::{afflict, heal};
 use crate::host::NodeHost;
 use crate::worker::work;
@@ -35,7 +35,7 @@ pub(crate) fn run_seed(seed: u64) -> Report {
 }
 
 async fn run(seed: u64) -> Report {
-    let mut dice = Dice(seed);
+    let mut dice = Dice::new(seed);
     let sim = Arc::new(Sim::new(dice.fork()));
     let host = |node| NodeHost { sim: Arc::clone(&sim), node };
     let nodes: Vec<_> = (0..NODES).map(host).map(SharePartitionManager::new).collect();

@@ -5,6 +5,7 @@ mod link;
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_dice::Dice;
 use thalweg_share::{ShareFetcher, SharePartitionManager};
 use thalweg_share_core::{
     Ack, AckType, Acknowledgements, FetchBudget, Leaders as _, SessionEnd, ShareCall, ShareMemberId,
@@ -12,7 +13,6 @@ use thalweg_share_core::{
 use thalweg_types::{Offset, TopicIdPartition};
 use tokio::time::timeout;
 
-use crate::dice::Dice;
 use crate::world::{GROUP, Sim, pause, place};
 use link::Link;
 

@@ -6,6 +6,7 @@ use std::hash::{DefaultHasher, Hash as _};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use thalweg_dice::Dice;
 use thalweg_share_core::{DeadLetters, ShareConfig};
 use thalweg_types::coordination::Now;
 use thalweg_types::{
@@ -18,7 +19,6 @@ use tokio::time::Instant;
 
 use crate::checker::{Checker, LoadId, Replica};
 use crate::coordinator::Coordinator;
-use crate::dice::Dice;
 use crate::log::{Log, Producer};
 
 pub(crate) const GROUP: &str = "queue";

@@ -1,5 +1,7 @@
 //! The table of all keys.
 
+use strum::VariantNames as _;
+
 use super::{Default, Key, Kind};
 use crate::sections::{GroupAssignor, GroupMigration, LogFormat};
 
@@ -96,7 +98,7 @@ pub const KEYS: &[Key] = &[
     Key::new("operations.protocol", Kind::Protocol, Default::Text("PLAINTEXT"), PROTOCOL),
     Key::new(
         "operations.log_format",
-        Kind::Choice(LogFormat::NAMES),
+        Kind::Choice(LogFormat::VARIANTS),
         Default::Text("text"),
         "Format of the log on standard error: plain text, or one JSON object per line.",
     ),
@@ -1449,14 +1451,14 @@ pub const KEYS: &[Key] = &[
     .sets("group.consumer.max.session.timeout.ms"),
     Key::new(
         "coordinator.groups.consumer_assignor",
-        Kind::Choice(GroupAssignor::NAMES),
+        Kind::Choice(GroupAssignor::VARIANTS),
         Default::Text("uniform"),
         "Assignor for consumer-protocol groups in which no member requests one. The first entry of \
          Kafka's `group.consumer.assignors`.",
     ),
     Key::new(
         "coordinator.groups.consumer_migration",
-        Kind::Choice(GroupMigration::NAMES),
+        Kind::Choice(GroupMigration::VARIANTS),
         Default::Text("bidirectional"),
         "Protocol changes allowed for a group that has members: classic to consumer (`upgrade`), \
          consumer to classic (`downgrade`), both, or neither.",

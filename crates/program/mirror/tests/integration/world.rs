@@ -5,8 +5,7 @@ use std::ops::{Index, IndexMut};
 
 use thalweg_env::{Clock, Random as _, SeededRandom};
 use thalweg_metadata_core::{
-    Defaults, FEATURES, Image, Mirror, NodeRole, Record, Registration, SupportedFeatures,
-    WayBackLeases,
+    Defaults, FEATURES, Image, Mirror, Record, Registration, WayBackLeases, samples,
 };
 use thalweg_mirror_core::configs::Configs;
 use thalweg_mirror_core::round::Offsets;
@@ -82,17 +81,10 @@ impl World {
         let (node_id, dir_id) = (NodeId(1), DirId(uuid(1)));
         let broker = Record::NodeRegistered(Registration {
             node_id,
-            role: NodeRole::Broker,
             dir_id,
             incarnation: IncarnationId(uuid(1)),
             broker_epoch: None,
-            endpoints: Vec::new(),
-            rack: None,
-            features: SupportedFeatures::known(),
-            fingerprint: None,
-            fenced: false,
-            shutting_down_at: None,
-            degraded: None,
+            ..samples::registration(1)
         });
         let created = Record::ClusterCreated {
             cluster_id: ClusterId(uuid(1)),

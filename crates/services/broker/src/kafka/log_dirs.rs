@@ -8,9 +8,10 @@ use std::sync::Arc;
 
 use thalweg_kafka::KafkaString;
 use thalweg_kafka::messages::describe_log_dirs::{
-    DescribableLogDirTopic, DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use thalweg_kafka::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use thalweg_kafka_cluster::wanted_partitions;
 use thalweg_metadata_core::aliased_topic;
 use thalweg_types::{ErrorCode, TopicName, TopicPartition};
 
@@ -31,7 +32,7 @@ pub(super) async fn describe_log_dirs(
 ) -> DescribeLogDirsResponse {
     let log_dir = Arc::clone(&broker.log_dir);
     let hosted = Arc::clone(&broker.hosted);
-    let wanted = request.topics.map(by_topic);
+    let wanted = request.topics.map(wanted_partitions);
     // Asking the file system for its size may block.
     let result = blocking(move || {
         let set_aside = if log_dir.failure().is_some() { Vec::new() } else { set_aside(&log_dir) };
@@ -96,17 +97,10 @@ fn sizes(
     topics.into_iter().map(topic).collect()
 }
 
-fn by_topic(topics: Vec<DescribableLogDirTopic>) -> HashMap<String, HashSet<i32>> {
-    let mut wanted: HashMap<String, HashSet<i32>> = HashMap::with_capacity(topics.len());
-    for topic in topics {
-        wanted.entry(topic.topic.to_string()).or_default().extend(topic.partitions);
-    }
-    wanted
-}
-
 #[cfg(test)]
 mod tests {
     use thalweg_kafka::Writer;
+    use thalweg_kafka::messages::describe_log_dirs::DescribableLogDirTopic;
     use thalweg_storage::LogDir;
     use thalweg_types::{Acks, PartitionIndex};
 
@@ -142,15 +136,20 @@ mod tests {
         fixture.leading();
         let asked = |topic: &str, partitions: &[i32]| {
             let topic = topic.into();
-            let wanted =
-                by_topic(vec![DescribableLogDirTopic { topic, partitions: partitions.into() }]);
+            let wanted = wanted_partitions(vec![DescribableLogDirTopic {
+                topic,
+                partitions: partitions.into(),
+            }]);
             described(&fixture, false, &Some(wanted)).topics.len()
         };
         assert_eq!(asked("orders", &[3, 0]), 1);
         assert_eq!(asked("orders", &[1]), 0);
         assert_eq!(asked("orders", &[]), 0);
         assert_eq!(asked("others", &[0]), 0);
-        assert_eq!(described(&fixture, false, &Some(by_topic(Vec::new()))).topics.len(), 0);
+        assert_eq!(
+            described(&fixture, false, &Some(wanted_partitions(Vec::new()))).topics.len(),
+            0
+        );
     }
 
     #[test]

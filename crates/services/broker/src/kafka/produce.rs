@@ -10,7 +10,9 @@ use thalweg_kafka::messages::ProduceResponse;
 use thalweg_kafka::messages::produce::{
     LeaderIdAndEpoch, PartitionProduceData, PartitionProduceResponse, TopicProduceResponse,
 };
-use thalweg_kafka::{KafkaString, Reply, RequestContext, Response, all_begun_at_once};
+use thalweg_kafka::{
+    KafkaString, Reason, Refused as _, Reply, RequestContext, Response, all_begun_at_once,
+};
 use thalweg_metadata_core::config::kafka_acks;
 use thalweg_metadata_core::is_reserved_topic;
 use thalweg_record::BatchHeader;
@@ -37,10 +39,8 @@ pub(super) async fn produce(
 ) -> Reply {
     let version = context.api_version;
     let Some(acks) = Acks::from_wire(request.acks) else {
-        return Reply::Response(Response::Produce(refuse_all(
-            request,
-            ErrorCode::InvalidRequiredAcks,
-        )));
+        let reason = Reason::new(ErrorCode::InvalidRequiredAcks, version);
+        return ProduceResponse::refused(&request, &reason).into();
     };
     let wait = match Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)) {
         asked if acks == Acks::All && !asked.is_zero() => asked,
@@ -160,23 +160,4 @@ fn leader_hint(broker: NodeId, error: &ProduceError) -> LeaderIdAndEpoch {
         leader_id: leader.0,
         leader_epoch: epoch.0,
     })
-}
-
-fn refuse_all(request: ProduceRequest, code: ErrorCode) -> ProduceResponse {
-    let refuse = |data: PartitionProduceData| PartitionProduceResponse {
-        index: data.index,
-        error_code: code.code(),
-        base_offset: -1,
-        ..Default::default()
-    };
-    let responses = request
-        .topic_data
-        .into_iter()
-        .map(|topic| TopicProduceResponse {
-            name: topic.name,
-            topic_id: topic.topic_id,
-            partition_responses: topic.partition_data.into_iter().map(refuse).collect(),
-        })
-        .collect();
-    ProduceResponse { responses, ..Default::default() }
 }

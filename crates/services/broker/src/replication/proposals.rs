@@ -7,12 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_metadata_core::{AlterPartition, Partition};
+use thalweg_metadata_core::Partition;
 use thalweg_replication_core::{AlterOutcome, Fitness, Proposal};
+use thalweg_replication_metadata::{alteration, registration};
 use thalweg_rpc::Error;
 use thalweg_types::TopicIdPartition;
 
-use crate::hosting::{Hosted, of_image};
+use crate::hosting::Hosted;
 use crate::log_events::LogEvents;
 use crate::partition::PartitionHub;
 use thalweg_controller_client::ControllerClient;
@@ -61,12 +62,13 @@ async fn call(
     proposals: &[(TopicIdPartition, Proposal)],
 ) -> Vec<AlterOutcome> {
     let me = hub.me();
-    let requests: Vec<_> = proposals.iter().map(|(id, proposal)| request(*id, proposal)).collect();
+    let requests: Vec<_> =
+        proposals.iter().map(|(id, proposal)| alteration(*id, proposal)).collect();
     let calling = controller.alter_partitions(me.node, me.broker_epoch, &requests);
     match tokio::time::timeout(CALL_TIME_MAX, calling).await {
         Ok(Ok(answers)) => {
             let outcome = |answer: Result<Partition, Error>| match answer {
-                Ok(state) => AlterOutcome::Committed(of_image(&state)),
+                Ok(state) => AlterOutcome::Committed(registration(&state)),
                 Err(error) => AlterOutcome::Refused(error.code),
             };
             answers.into_iter().map(outcome).collect()
@@ -76,20 +78,6 @@ async fn call(
             vec![AlterOutcome::Lost; proposals.len()]
         }
         Err(_elapsed) => vec![AlterOutcome::Lost; proposals.len()],
-    }
-}
-
-fn request(id: TopicIdPartition, proposal: &Proposal) -> AlterPartition {
-    AlterPartition {
-        id,
-        leader: proposal.leader,
-        broker_epoch: proposal.broker_epoch,
-        leader_epoch: proposal.leader_epoch,
-        partition_epoch: proposal.partition_epoch,
-        isr: proposal.isr.clone(),
-        recovering: proposal.recovering,
-        unfit: proposal.unfit.clone(),
-        proven: proposal.proven.clone(),
     }
 }
 

@@ -1,7 +1,7 @@
 //! The quorum's state machine: records are applied to stored keys, and the image is restored from those.
 
 use thalweg_metadata_core::{
-    ConfigResource, Defaults, Endpoint, NodeRole, Registration, SupportedFeatures,
+    ConfigResource, Defaults, Endpoint, Registration, SupportedFeatures, samples,
 };
 use thalweg_types::{
     BrokerEpoch, ClusterId, DirId, IncarnationId, NodeId, TopicId, TopicName, Uuid,
@@ -16,7 +16,6 @@ fn uuid(byte: u8) -> Uuid {
 fn registered() -> Record {
     Record::NodeRegistered(Registration {
         node_id: NodeId(1),
-        role: NodeRole::Broker,
         dir_id: DirId(uuid(2)),
         incarnation: IncarnationId(uuid(3)),
         broker_epoch: None,
@@ -25,12 +24,8 @@ fn registered() -> Record {
             host: "h".to_owned(),
             port: 1,
         }],
-        rack: None,
-        features: SupportedFeatures::known(),
-        fingerprint: None,
         fenced: true,
-        shutting_down_at: None,
-        degraded: None,
+        ..samples::registration(1)
     })
 }
 

@@ -28,8 +28,7 @@ impl Raft for Server {
         &self,
         request: Request<proto::AppendEntriesRequest>,
     ) -> Result<Response<proto::AppendEntriesResponse>, Status> {
-        let (node, mut request) = (node_of(&request), request.into_inner());
-        stamp(&mut request.envelope, node);
+        let request = stamped(request, |it| &mut it.envelope);
         if has_another_history(&self.state.feed.image(), &request)? {
             return Err(status(self.quorum.contradicted_by(&request).await));
         }
@@ -43,31 +42,13 @@ impl Raft for Server {
         Ok(Response::new(proto::AppendEntriesResponse { clock_ms, ..response }))
     }
 
-    async fn vote(
-        &self,
-        request: Request<proto::VoteRequest>,
-    ) -> Result<Response<proto::VoteResponse>, Status> {
-        let (node, mut request) = (node_of(&request), request.into_inner());
-        stamp(&mut request.envelope, node);
-        answer(self.quorum.serve_vote(request).await)
-    }
-
-    async fn pre_vote(
-        &self,
-        request: Request<proto::VoteRequest>,
-    ) -> Result<Response<proto::VoteResponse>, Status> {
-        let (node, mut request) = (node_of(&request), request.into_inner());
-        stamp(&mut request.envelope, node);
-        answer(self.quorum.serve_pre_vote(request).await)
-    }
-
-    async fn transfer_leader(
-        &self,
-        request: Request<proto::TransferLeaderRequest>,
-    ) -> Result<Response<proto::TransferLeaderResponse>, Status> {
-        let (node, mut request) = (node_of(&request), request.into_inner());
-        stamp(&mut request.envelope, node);
-        answer(self.quorum.serve_transfer_leader(request).await)
+    thalweg_rpc::unary! { self, request;
+        vote(proto::VoteRequest) -> proto::VoteResponse
+            = self.quorum.serve_vote(stamped(request, |it| &mut it.envelope)).await.map_err(status)?;
+        pre_vote(proto::VoteRequest) -> proto::VoteResponse
+            = self.quorum.serve_pre_vote(stamped(request, |it| &mut it.envelope)).await.map_err(status)?;
+        transfer_leader(proto::TransferLeaderRequest) -> proto::TransferLeaderResponse
+            = self.quorum.serve_transfer_leader(stamped(request, |it| &mut it.envelope)).await.map_err(status)?;
     }
 
     async fn install_snapshot(
@@ -112,6 +93,12 @@ fn has_another_history(own: &Image, request: &proto::AppendEntriesRequest) -> Re
     let theirs = lineage_from_proto(lineage).map_err(|error| unreadable(&error.to_string()))?;
     let end = LogIndex(request.applied_index);
     Ok(!theirs.contains(end, own.seen()) && !own.has_passed(theirs.seen_at(end)))
+}
+
+fn stamped<T>(request: Request<T>, envelope: fn(&mut T) -> &mut Option<proto::Envelope>) -> T {
+    let (node, mut message) = (node_of(&request), request.into_inner());
+    stamp(envelope(&mut message), node);
+    message
 }
 
 /// Overwrites the sender's fingerprint in the message with the one that its connection has proved (S6).

@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use futures_util::stream::{self, StreamExt as _};
 use thalweg_kafka::messages::describe_log_dirs::{
-    DescribableLogDirTopic, DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use thalweg_kafka::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use thalweg_kafka::{KafkaString, RequestContext};
 use thalweg_kafka_cluster::Member as _;
+use thalweg_kafka_cluster::wanted_partitions;
 use thalweg_routes::{BrokerPort as _, BrokerStorage, ReplicaUsage};
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, NodeId, TopicName};
@@ -34,7 +35,7 @@ pub(super) async fn describe_log_dirs(
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
     let described =
-        of_brokers(backend, &context.caller.listener, &request.topics.map(by_topic)).await;
+        of_brokers(backend, &context.caller.listener, &request.topics.map(wanted_partitions)).await;
     let results = described.into_iter().map(|(_, result)| result).collect();
     DescribeLogDirsResponse { results, ..Default::default() }
 }
@@ -111,16 +112,9 @@ fn bytes(known: Option<u64>) -> i64 {
     known.map_or(UNKNOWN_BYTES, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX))
 }
 
-fn by_topic(topics: Vec<DescribableLogDirTopic>) -> HashMap<String, HashSet<i32>> {
-    let mut wanted: HashMap<String, HashSet<i32>> = HashMap::with_capacity(topics.len());
-    for topic in topics {
-        wanted.entry(topic.topic.to_string()).or_default().extend(topic.partitions);
-    }
-    wanted
-}
-
 #[cfg(test)]
 mod tests {
+    use thalweg_kafka::messages::describe_log_dirs::DescribableLogDirTopic;
     use thalweg_types::{PartitionIndex, Timestamp, TopicPartition};
 
     use super::*;
@@ -159,7 +153,7 @@ mod tests {
     #[test]
     fn a_directory_is_named_with_its_broker_and_holds_what_was_asked_for() {
         let asked = DescribableLogDirTopic { topic: "a".into(), partitions: vec![2, 5] };
-        let result = described(NodeId(3), Ok(storage()), &Some(by_topic(vec![asked])));
+        let result = described(NodeId(3), Ok(storage()), &Some(wanted_partitions(vec![asked])));
         assert_eq!((&*result.log_dir, result.error_code), ("3:/data/logs", 0));
         assert_eq!((result.total_bytes, result.usable_bytes), (100, -1));
         assert_eq!(result.topics.len(), 1);

@@ -6,7 +6,9 @@ use thalweg_kafka::messages::produce::{
     PartitionProduceData, PartitionProduceResponse, TopicProduceResponse,
 };
 use thalweg_kafka::messages::{ProduceRequest, ProduceResponse};
-use thalweg_kafka::{KafkaString, Reply, RequestContext, Response, all_begun_at_once};
+use thalweg_kafka::{
+    KafkaString, Reason, Refused as _, Reply, RequestContext, Response, all_begun_at_once,
+};
 use thalweg_metadata_core::config::kafka_acks;
 use thalweg_metadata_core::{Image, is_reserved_topic};
 use thalweg_record::BatchHeader;
@@ -34,7 +36,8 @@ pub(super) async fn produce(
 ) -> Reply {
     let version = context.api_version;
     let Some(acks) = Acks::from_wire(request.acks) else {
-        return Reply::Response(Response::Produce(refuse_all(request)));
+        let reason = Reason::new(ErrorCode::InvalidRequiredAcks, version);
+        return ProduceResponse::refused(&request, &reason).into();
     };
     let timeout = time_for(acks, request.timeout_ms);
     let transaction = transaction(request.transactional_id.as_ref(), version);
@@ -154,22 +157,6 @@ fn partition_response(
             ..Default::default()
         },
     }
-}
-
-fn refuse_all(request: ProduceRequest) -> ProduceResponse {
-    let refuse = |data: PartitionProduceData| PartitionProduceResponse {
-        index: data.index,
-        error_code: ErrorCode::InvalidRequiredAcks.code(),
-        base_offset: Offset::NONE.0,
-        ..Default::default()
-    };
-    let topics = request.topic_data.into_iter();
-    let responses = topics.map(|topic| TopicProduceResponse {
-        name: topic.name,
-        topic_id: topic.topic_id,
-        partition_responses: topic.partition_data.into_iter().map(refuse).collect(),
-    });
-    ProduceResponse { responses: responses.collect(), ..Default::default() }
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ pub(super) async fn list(
     let page_size = convert::page_size(page_size)?;
     convert::at_most("the number of kinds", kinds.len(), 100)?;
     let kept_since_ms = call.shared.clock.now().0 - OUTAGES_KEPT_MS;
-    let asks_outages = kinds == [Kind::Outage.name()] && principal.is_empty();
+    let asks_outages = kinds == [Kind::Outage.as_ref()] && principal.is_empty();
     if asks_outages && page_token.is_empty() && since_ms >= kept_since_ms {
         let mut events = outages(&call.shared, kept_since_ms).await?;
         events.retain(|event| event.time_ms >= since_ms);

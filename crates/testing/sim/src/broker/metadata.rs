@@ -157,8 +157,8 @@ impl Broker {
             config = partition::compacted(config, &cleaner.plan);
         }
         part.log.core.configure(config);
-        let registration = partition::of_image(&state);
-        let peers = partition::peers(&self.image, &state);
+        let registration = thalweg_replication_metadata::registration(&state);
+        let peers = thalweg_replication_metadata::peers(&self.image, &state);
         let applied = self.image.position().index;
         let metadata = Metadata { applied, partition: &registration, peers: &peers };
         let now = self.moment(env);

@@ -1,6 +1,6 @@
 //! A coordinator and the controllers: its registration, its heartbeats, and the metadata that they send.
 
-use thalweg_metadata_core::{Endpoint, Image, NodeRole, RegisterNode, SupportedFeatures};
+use thalweg_metadata_core::{Endpoint, Image, NodeRole, RegisterNode, samples};
 use thalweg_types::{ErrorCode, LogIndex};
 
 use super::{Answers, Asked, Coordinator};
@@ -41,22 +41,13 @@ impl Coordinator {
     fn registration(&self) -> RegisterNode {
         RegisterNode {
             role: NodeRole::Coordinator,
-            dir_id: self.identity,
-            incarnation: self.incarnation,
-            cluster_id: None,
-            node_id: None,
-            accept_empty_dir: false,
-            previous_broker_epoch: None,
             endpoints: vec![Endpoint {
                 listener: Endpoint::INTERNAL.to_owned(),
                 host: "sim".to_owned(),
                 port: u16::try_from(self.host + 1).unwrap_or(u16::MAX),
             }],
-            rack: None,
-            features: SupportedFeatures::known(),
-            sender: None,
-            past: None,
             suspect: std::collections::BTreeSet::new(),
+            ..samples::register_node(self.identity, self.incarnation)
         }
     }
 

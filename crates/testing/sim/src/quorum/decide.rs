@@ -5,16 +5,14 @@ use thalweg_metadata_core::{
     Heartbeat, HeartbeatAnswer, Image, Record, TopicReference,
 };
 use thalweg_metadata_core::{Decommission, ElectUnclean, PartitionReference, Recover};
-use thalweg_replication_core::{AlterOutcome, Proposal};
-use thalweg_types::{
-    BrokerEpoch, ClusterTime, Durability, Moment, PartitionIndex, TopicIdPartition, Uuid,
-};
+use thalweg_replication_core::AlterOutcome;
+use thalweg_replication_metadata::{alteration, registration};
+use thalweg_types::{BrokerEpoch, ClusterTime, Moment, PartitionIndex, Uuid};
 
 use super::{Active, Flight, Quorum, Work, answer};
 use crate::env::{Env, Event, ms};
 use crate::message::{Admin, Ask, Host, Told};
 use crate::network::MS;
-use crate::partition;
 
 /// Facts to commit, and what to tell whoever asked.
 type Decided = (Vec<Record>, Told);
@@ -153,20 +151,6 @@ fn decide(
     }
 }
 
-fn alteration(id: TopicIdPartition, proposal: &Proposal) -> AlterPartition {
-    AlterPartition {
-        id,
-        leader: proposal.leader,
-        broker_epoch: proposal.broker_epoch,
-        leader_epoch: proposal.leader_epoch,
-        partition_epoch: proposal.partition_epoch,
-        isr: proposal.isr.clone(),
-        recovering: proposal.recovering,
-        unfit: proposal.unfit.clone(),
-        proven: proposal.proven.clone(),
-    }
-}
-
 fn alter(
     image: &Image,
     policy: &thalweg_metadata_core::Policy,
@@ -174,7 +158,7 @@ fn alter(
 ) -> Decided {
     let mut decision = image.decide_alter_partitions(&[request], policy);
     let outcome = match decision.response.pop() {
-        Some(Ok(state)) => AlterOutcome::Committed(partition::of_image(&state)),
+        Some(Ok(state)) => AlterOutcome::Committed(registration(&state)),
         Some(Err(error)) => AlterOutcome::Refused(error.code()),
         None => AlterOutcome::Lost,
     };
@@ -190,7 +174,7 @@ fn administer(
         Admin::Create { topic, id, replicas, min_isr, durability, small } => {
             let mut configs = vec![
                 ("min.insync.replicas".to_owned(), Some(min_isr.to_string())),
-                ("thalweg.durability".to_owned(), Some(spelled(*durability).to_owned())),
+                ("thalweg.durability".to_owned(), Some(durability.to_string())),
             ];
             if *small {
                 configs.push(("retention.bytes".to_owned(), Some("20000".to_owned())));
@@ -218,7 +202,7 @@ fn administer(
             configure(image, policy, ConfigTarget::Topic(topic.clone()), change)
         }
         Admin::Durability { topic, durability } => {
-            let change = set("thalweg.durability", spelled(*durability).to_owned());
+            let change = set("thalweg.durability", durability.to_string());
             configure(image, policy, ConfigTarget::Topic(topic.clone()), change)
         }
         Admin::Reassign(request) => {
@@ -256,13 +240,6 @@ fn administer(
 
 fn set(name: &str, value: String) -> ConfigChange {
     ConfigChange::Set { name: name.to_owned(), value }
-}
-
-fn spelled(durability: Durability) -> &'static str {
-    match durability {
-        Durability::Fsync => "fsync",
-        Durability::Replicated => "replicated",
-    }
 }
 
 fn configure(

@@ -34,6 +34,7 @@ use std::process::{Command, ExitCode};
 use std::thread;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use strum::VariantArray as _;
 use thalweg_testkit::container_run::{Report, Taken};
 use thalweg_testkit::containers::Containers;
 use thalweg_testkit::{Client, Library, Step, container_run};
@@ -171,7 +172,7 @@ fn run(part: &str, image: &str) -> bool {
             true
         }
         "load" => load(
-            |client| container_run::container_run(&containers(), client, &Step::ALL),
+            |client| container_run::container_run(&containers(), client, Step::VARIANTS),
             rolls_unnoticed,
         ),
         "roll" => load(

@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use super::compose::CLI;
+use crate::Dice;
 use crate::containers::Checkout;
-use crate::dice::Dice;
 use crate::wait_until;
 
 const PARTITIONS: u32 = 6;

@@ -13,7 +13,7 @@ use std::time::Duration;
 use rustix::fs::{Advice, fadvise, major, minor};
 use rustix::ioctl::{Opcode, Setter, ioctl, opcode};
 
-use crate::dice::Dice;
+use crate::Dice;
 use crate::small_disk::{FileSystem, SmallDisk};
 
 /// The images are sparse.

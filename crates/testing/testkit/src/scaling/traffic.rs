@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use thalweg_dice::Dice;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_proto::admin::v1::{CreateTopicsRequest, NewTopic};
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
@@ -19,7 +20,6 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tonic::transport::Channel;
 
-use crate::dice::Dice;
 use crate::history::Place;
 use crate::incompressible;
 use crate::load::{block_on, channel, tail};

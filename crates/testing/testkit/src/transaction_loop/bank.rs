@@ -8,8 +8,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::Dice;
 use crate::checker::{Kind, Verdict};
-use crate::dice::Dice;
 use crate::history::Place;
 use crate::history::transactions::{Read, Record};
 

@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 
 use super::bank::{self, LEDGER};
 use super::program::Program;
+use crate::Dice;
 use crate::client::Client;
-use crate::dice::Dice;
 use crate::history::Clock;
 use crate::history::transactions::{Ending, Read, Record, Transaction, TransactionHistory};
 use crate::wait::wait_repeatable;

@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,8 +13,8 @@ use thalweg_testkit::documents::{Shell, script};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, SecureServer};
 use thalweg_testkit::{
-    ApacheKafka, Client, Cluster, KafkaRelease, KafkaTools, Library, Operator, Shape, finish,
-    wait_until,
+    ApacheKafka, Client, Cluster, KafkaRelease, KafkaTools, Library, Operator, Running, Shape,
+    finish, wait_until,
 };
 
 use crate::mirror::{WHOLE, file_of, status};
@@ -33,8 +33,8 @@ struct Terminal {
 }
 
 /// A Java program that runs until it is dropped.
-struct Running {
-    process: Child,
+struct Java {
+    process: Running,
     log: PathBuf,
 }
 
@@ -72,12 +72,11 @@ impl Operator for Terminal {
     }
 }
 
-impl Running {
+impl Java {
     fn start(mut command: Command, directory: &Path) -> Self {
         let log = directory.join("java.log");
         command.current_dir(directory).stdin(Stdio::piped()).stdout(Stdio::null());
-        let process =
-            command.stderr(File::create(&log).expect("writable")).spawn().expect("java is there");
+        let process = Running::start(command.stderr(File::create(&log).expect("writable")));
         Self { process, log }
     }
 
@@ -88,18 +87,10 @@ impl Running {
     fn wait_until(&mut self, what: &str, mut holds: impl FnMut() -> bool) {
         let deadline = Instant::now() + PATIENCE;
         while !holds() {
-            let is_running = matches!(self.process.try_wait(), Ok(None));
+            let is_running = matches!(self.process.0.try_wait(), Ok(None));
             assert!(is_running && Instant::now() < deadline, "not true: {what}\n{}", self.log());
             thread::sleep(Duration::from_secs(1));
         }
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
@@ -335,7 +326,7 @@ fn kafka_streams_counts_exactly_once_with_the_listed_rights() {
     terminal.run("echo a b a | thalweg produce text");
     let arguments = ["text", "words", "state", "counts"];
     let command = client.command(secure.server.kafka(), "count-words", &arguments);
-    let mut streams = Running::start(command, terminal.shell.directory());
+    let mut streams = Java::start(command, terminal.shell.directory());
     streams.wait_until("the words are counted", || {
         terminal.output("consume counts --isolation read-committed").contains("a 2")
     });
@@ -367,7 +358,7 @@ fn kafka_connect_runs_a_source_exactly_once_with_the_listed_rights() {
     }
     fs::write(terminal.shell.directory().join("worker.properties"), properties).unwrap();
     command.arg("worker.properties");
-    let mut worker = Running::start(command, terminal.shell.directory());
+    let mut worker = Java::start(command, terminal.shell.directory());
 
     let connector = json!({
         "connector.class": "org.apache.kafka.connect.mirror.MirrorHeartbeatConnector",

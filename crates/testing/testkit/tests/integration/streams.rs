@@ -5,13 +5,13 @@ mod groups;
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
-use std::process::{Child, ChildStdout, Stdio};
+use std::process::{ChildStdout, Stdio};
 
 use tempfile::TempDir;
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{
-    Client, Cluster, Dice, Folder, Library, Operator, Server, Shape, finish, wait_repeatable,
-    wait_until,
+    Client, Cluster, Dice, Folder, Library, Operator, Running, Server, Shape, finish,
+    wait_repeatable, wait_until,
 };
 
 const CHANGELOG: &str = "words-counts-changelog";
@@ -26,7 +26,7 @@ type Counts = BTreeMap<String, i64>;
 
 /// The application, on a new and empty state directory. Killed when dropped.
 struct WordCount {
-    process: Child,
+    process: Running,
     answers: BufReader<ChildStdout>,
     _state: TempDir,
 }
@@ -136,9 +136,8 @@ impl WordCount {
         // RocksDB unpacks its library, and a killed process would leave it behind.
         command.arg(state.path()).env("ROCKSDB_SHAREDLIB_DIR", state.path());
         command.env("GROUP_PROTOCOL", protocol);
-        let mut process =
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("Java starts");
-        let answers = BufReader::new(process.stdout.take().expect("it is piped"));
+        let mut process = Running::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
+        let answers = BufReader::new(process.0.stdout.take().expect("it is piped"));
         Self { process, answers, _state: state }
     }
 
@@ -155,7 +154,7 @@ impl WordCount {
     }
 
     fn query(&mut self) -> Option<(usize, Counts)> {
-        writeln!(self.process.stdin.as_mut()?).ok()?;
+        writeln!(self.process.0.stdin.as_mut()?).ok()?;
         let mut line = String::new();
         self.answers.read_line(&mut line).ok()?;
         let mut fields = line.split_whitespace();
@@ -169,17 +168,10 @@ impl WordCount {
 
     /// Lets it commit and leave its group, then deletes its state.
     fn stop(mut self) {
-        drop(self.process.stdin.take());
+        drop(self.process.0.stdin.take());
         wait_repeatable("the application has ended", || {
-            !matches!(self.process.try_wait(), Ok(None))
+            !matches!(self.process.0.try_wait(), Ok(None))
         });
-        assert!(self.process.wait().expect("the process is ours").success());
-    }
-}
-
-impl Drop for WordCount {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        assert!(self.process.0.wait().expect("the process is ours").success());
     }
 }

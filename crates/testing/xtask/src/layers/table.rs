@@ -5,7 +5,8 @@ use Never::{
 };
 
 /// The folders of `crates/`, from the bottom up. A crate depends on its own floor or lower ones.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::EnumString)]
+#[strum(serialize_all = "lowercase")]
 pub(super) enum Floor {
     Words,
     Content,
@@ -35,23 +36,6 @@ pub(super) enum Never {
 }
 
 impl Floor {
-    pub(super) fn of_folder(name: &str) -> Option<Self> {
-        Some(match name {
-            "words" => Self::Words,
-            "content" => Self::Content,
-            "cores" => Self::Cores,
-            "machine" => Self::Machine,
-            "net" => Self::Net,
-            "cluster" => Self::Cluster,
-            "features" => Self::Features,
-            "client" => Self::Client,
-            "services" => Self::Services,
-            "program" => Self::Program,
-            "testing" => Self::Testing,
-            _ => return None,
-        })
-    }
-
     /// What holds for every crate of the floor, beside its own row.
     pub(super) fn never(self) -> &'static [Never] {
         match self {

@@ -20,7 +20,7 @@ fn graph(arrows: &[(&str, &[&str])]) -> Graph {
 fn floor_in_repository(package: &str) -> Option<Floor> {
     let floors = std::fs::read_dir(crate::repository_root().join("crates")).unwrap().flatten();
     let mut holding = floors.filter(|floor| floor.path().join(short(package)).is_dir());
-    Floor::of_folder(holding.next()?.file_name().to_str()?)
+    holding.next()?.file_name().to_str()?.parse().ok()
 }
 
 fn found(arrows: &[(&str, &[&str])]) -> Vec<String> {

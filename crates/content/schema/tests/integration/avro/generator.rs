@@ -3,6 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
+use thalweg_dice::Dice;
 
 const SIMPLE: [&str; 11] = [
     "null",
@@ -27,11 +28,11 @@ pub(super) struct Case {
 }
 
 pub(super) fn case(seed: u64) -> Case {
-    let mut dice = Dice(seed);
+    let mut dice = Dice::new(seed);
     let mut old = Draft { root: Type::Simple("null"), named: Vec::new() };
     old.root = if dice.one_in(4) { old.any(&mut dice, 3) } else { old.define(&mut dice, 3, 0) };
     let mut new = old.clone();
-    for _ in 0..=dice.below(3) {
+    for _ in 0..=dice.index(3) {
         new.change(&mut dice);
     }
     let (writer, reader) = if dice.one_in(3) { (new, old) } else { (old, new) };
@@ -87,17 +88,17 @@ struct Field {
 
 impl Draft {
     fn any(&mut self, dice: &mut Dice, depth: usize) -> Type {
-        match dice.below(if depth == 0 { 5 } else { 12 }) {
-            4 if !self.named.is_empty() => Type::Named(dice.below(self.named.len())),
-            0..=4 => Type::Simple(SIMPLE[dice.below(SIMPLE.len())]),
+        match dice.index(if depth == 0 { 5 } else { 12 }) {
+            4 if !self.named.is_empty() => Type::Named(dice.index(self.named.len())),
+            0..=4 => Type::Simple(SIMPLE[dice.index(SIMPLE.len())]),
             5 => Type::Array(Box::new(self.any(dice, depth - 1))),
             6 => Type::Map(Box::new(self.any(dice, depth - 1))),
             7 | 8 => {
-                let branches = (0..=dice.below(3)).map(|_| self.any(dice, depth - 1)).collect();
+                let branches = (0..=dice.index(3)).map(|_| self.any(dice, depth - 1)).collect();
                 self.union(branches)
             }
             _ => {
-                let kind = dice.below(4);
+                let kind = dice.index(4);
                 self.define(dice, depth, kind)
             }
         }
@@ -106,20 +107,20 @@ impl Draft {
     fn define(&mut self, dice: &mut Dice, depth: usize, kind: usize) -> Type {
         let id = self.named.len();
         // The same short name may occur in two namespaces.
-        let name = format!("T{}", if dice.one_in(12) { dice.below(id + 1) } else { id });
-        let body = Body::Fixed(dice.below(3));
+        let name = format!("T{}", if dice.one_in(12) { dice.index(id + 1) } else { id });
+        let body = Body::Fixed(dice.index(3));
         self.named.push(Named {
-            namespace: NAMESPACES[dice.below(2)],
+            namespace: NAMESPACES[dice.index(2)],
             name,
             aliases: Vec::new(),
             body,
         });
         if kind < 2 {
             let fields =
-                (0..=dice.below(4)).map(|at| self.field(format!("f{at}"), dice, depth - 1));
+                (0..=dice.index(4)).map(|at| self.field(format!("f{at}"), dice, depth - 1));
             self.named[id].body = Body::Record(fields.collect());
         } else if kind == 2 {
-            let symbols = (0..=dice.below(3)).map(|at| format!("S{at}")).collect();
+            let symbols = (0..=dice.index(3)).map(|at| format!("S{at}")).collect();
             self.named[id].body = Body::Enum { symbols, has_default: dice.one_in(3) };
         }
         Type::Named(id)
@@ -162,36 +163,36 @@ impl Draft {
             self.root = self.changed(self.root.clone(), dice);
             return;
         }
-        let id = dice.below(self.named.len());
+        let id = dice.index(self.named.len());
         let (mut named, label) = (self.named[id].clone(), self.label(&Type::Named(id)));
-        match (dice.below(6), &mut named.body) {
+        match (dice.index(6), &mut named.body) {
             (0, _) => {
                 let aliases = [label, named.name.clone()];
-                named.aliases = aliases.get(dice.below(3)).cloned().into_iter().collect();
-                named.namespace = NAMESPACES[dice.below(2)];
+                named.aliases = aliases.get(dice.index(3)).cloned().into_iter().collect();
+                named.namespace = NAMESPACES[dice.index(2)];
                 named.name += if dice.one_in(4) { "" } else { "x" };
             }
-            (_, Body::Fixed(size)) => *size = dice.below(3),
+            (_, Body::Fixed(size)) => *size = dice.index(3),
             (1, Body::Enum { has_default, .. }) => *has_default ^= true,
             (2, Body::Enum { symbols, .. }) => symbols.reverse(),
             (3, Body::Enum { symbols, .. }) if symbols.len() > 1 => drop(symbols.remove(0)),
-            (_, Body::Enum { symbols, .. }) => symbols.push(format!("N{}", dice.below(99))),
+            (_, Body::Enum { symbols, .. }) => symbols.push(format!("N{}", dice.index(99))),
             (_, Body::Record(fields)) => self.change_fields(fields, dice),
         }
         self.named[id] = named;
     }
 
     fn change_fields(&mut self, fields: &mut Vec<Field>, dice: &mut Dice) {
-        let at = dice.below(fields.len());
-        match dice.below(10) {
+        let at = dice.index(fields.len());
+        match dice.index(10) {
             0 if fields.len() > 1 => drop(fields.remove(at)),
-            1 | 2 => fields.insert(at, self.field(format!("n{}", dice.below(99)), dice, 2)),
+            1 | 2 => fields.insert(at, self.field(format!("n{}", dice.index(99)), dice, 2)),
             3 => fields.reverse(),
             4 => fields[at].has_default ^= true,
             5 => {
                 let field = &mut fields[at];
-                let aliases = [field.name.clone(), format!("f{}", dice.below(4))];
-                field.aliases = aliases[..dice.below(3)].to_vec();
+                let aliases = [field.name.clone(), format!("f{}", dice.index(4))];
+                field.aliases = aliases[..dice.index(3)].to_vec();
                 field.aliases.dedup();
                 field.name += "x";
             }
@@ -200,15 +201,15 @@ impl Draft {
     }
 
     fn changed(&mut self, of: Type, dice: &mut Dice) -> Type {
-        match (dice.below(6), of) {
+        match (dice.index(6), of) {
             (0, _) => self.any(dice, 1),
             (1, of) => {
                 let other = self.any(dice, 1);
                 self.union(vec![other, of])
             }
-            (2, Type::Union(mut branches)) => branches.remove(dice.below(branches.len())),
+            (2, Type::Union(mut branches)) => branches.remove(dice.index(branches.len())),
             (_, Type::Union(mut branches)) => {
-                let branch = branches.remove(dice.below(branches.len()));
+                let branch = branches.remove(dice.index(branches.len()));
                 if branches.is_empty() || dice.one_in(2) {
                     branches.push(self.changed(branch, dice));
                 }
@@ -217,9 +218,9 @@ impl Draft {
             (_, Type::Array(items)) => Type::Array(Box::new(self.changed(*items, dice))),
             (_, Type::Map(values)) => Type::Map(Box::new(self.changed(*values, dice))),
             (_, Type::Simple("int" | "long" | "float" | "double")) => {
-                Type::Simple(SIMPLE[2 + dice.below(4)])
+                Type::Simple(SIMPLE[2 + dice.index(4)])
             }
-            (_, Type::Simple(_)) => Type::Simple(SIMPLE[2 + dice.below(9)]),
+            (_, Type::Simple(_)) => Type::Simple(SIMPLE[2 + dice.index(9)]),
             // A copy in another namespace, so that two branches of a union answer to one name.
             (_, Type::Named(id)) => {
                 let mut copy = self.named[id].clone();
@@ -236,7 +237,7 @@ impl Draft {
     fn print(&self, of: &Type, defined: &mut Vec<usize>, dice: &mut Dice) -> Value {
         let id = match of {
             Type::Simple("decimal") => {
-                return json!({"type": "bytes", "logicalType": "decimal", "precision": 14 + dice.below(2), "scale": 2});
+                return json!({"type": "bytes", "logicalType": "decimal", "precision": 14 + dice.index(2), "scale": 2});
             }
             Type::Simple(word) if self.label(of) != *word => {
                 return json!({"type": self.label(of), "logicalType": word});
@@ -287,7 +288,7 @@ impl Draft {
 
     /// None if it would be too deep.
     fn value(&self, of: &Type, dice: &mut Dice, depth: usize, is_default: bool) -> Option<Value> {
-        let number = (dice.next() as i64) >> dice.below(64);
+        let number = (dice.bits() as i64) >> dice.index(64);
         let bytes = |size: usize| {
             json!(if is_default {
                 "x".repeat(size)
@@ -295,7 +296,7 @@ impl Draft {
                 STANDARD.encode(&number.to_le_bytes()[..size])
             })
         };
-        let count = dice.below(3);
+        let count = dice.index(3);
         let mut inner = |of| self.value(of, dice, depth.checked_sub(1)?, is_default);
         Some(match of {
             Type::Simple("null") => Value::Null,
@@ -334,25 +335,5 @@ impl Draft {
                 }
             },
         })
-    }
-}
-
-/// SplitMix64, so that a seed means the same case with every version of every crate.
-struct Dice(u64);
-
-impl Dice {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    fn below(&mut self, end: usize) -> usize {
-        (self.next() % end as u64) as usize
-    }
-
-    fn one_in(&mut self, count: usize) -> bool {
-        self.below(count) == 0
     }
 }

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
+use thalweg_dice::Dice;
 use thalweg_invariants::{Mutant, Plant};
 use thalweg_types::{ErrorCode, Moment, Timestamp, Uuid};
 
@@ -24,19 +25,6 @@ use client::{Actor, PARTITIONS};
 
 const SEEDS: u64 = 150;
 const STEPS: usize = 400;
-
-/// Seeded random numbers (xorshift64*).
-#[derive(Debug)]
-struct Dice(u64);
-
-impl Dice {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 ^= self.0 >> 12;
-        self.0 ^= self.0 << 25;
-        self.0 ^= self.0 >> 27;
-        (self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 33) % bound
-    }
-}
 
 /// Effects on their way to the log, with what the history needs to judge them.
 #[derive(Debug)]
@@ -76,7 +64,7 @@ impl History {
     fn new(seed: u64) -> Self {
         let actors = (0..6).map(|number| Actor::new(number, number % 3 == 0)).collect();
         let mut history = Self {
-            dice: Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1),
+            dice: Dice::new(seed),
             groups: Groups::new(config()),
             topics: FakeTopics::with(&[("t", i32::from(PARTITIONS))]),
             now: Now::assumed(Moment(1_000), Timestamp(1_000_000)),

@@ -305,7 +305,7 @@ impl Life {
             return Ok(());
         };
         require!(group.members.len() == alive.len(), "{} members", group.members.len());
-        let state = group.state().name();
+        let state = group.state().into_str();
         require!(state == if alive.is_empty() { "Empty" } else { "Stable" }, "{state}");
 
         let mut read = PartitionSet::EMPTY;

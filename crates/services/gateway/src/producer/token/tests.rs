@@ -4,31 +4,15 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use proptest::prelude::*;
-use thalweg_metadata_core::Partition;
-use thalweg_types::{LeaderEpoch, PartitionEpoch, TopicId, TopicName, Uuid};
+use thalweg_metadata_core::{Partition, samples};
+use thalweg_types::{TopicId, TopicName, Uuid};
 
 use super::*;
 
 const PRODUCER: (ProducerId, ProducerEpoch) = (ProducerId(7), ProducerEpoch(0));
 
 fn topic(partition_count: i32) -> Topic {
-    let state = Partition {
-        replicas: Vec::new(),
-        adding: Vec::new(),
-        removing: Vec::new(),
-        isr: Vec::new(),
-        elr: Vec::new(),
-        leader: None,
-        leader_epoch: LeaderEpoch(0),
-        partition_epoch: PartitionEpoch(0),
-        min_isr: 1,
-        durability: Default::default(),
-        recovery: Default::default(),
-        unclean_epoch: None,
-        unproven: Vec::new(),
-        added_at: None,
-        factor_range: None,
-    };
+    let state = Partition { ..samples::partition() };
     let partition = |index| (PartitionIndex(index), state.clone());
     Topic {
         id: TopicId(Uuid::from_bytes([1; 16])),

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use prost::Message;
+use thalweg_allocations as allocations;
 use thalweg_proto::consumer::v1::{FetchRequest, FetchResponse};
 use thalweg_proto::producer::v1::ProduceResponse;
 use thalweg_proto::stubs::slices::{MESSAGE, PREFIX_BYTES, Slices};
-use thalweg_testkit::allocations;
 use tonic::body::Body;
 use tower::ServiceExt as _;
 

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use thalweg_controller_client::{ControllerClient, NodeSession, SessionOptions};
 use thalweg_env::SystemClock;
 use thalweg_metadata_core::{
-    Endpoint, Image, NodeRole, Partition, Position, Record, Registration, SupportedFeatures,
+    Endpoint, Image, NodeRole, Partition, Position, Record, Registration, samples,
 };
 use thalweg_metadata_feed::{Feed, Publisher};
 use thalweg_proto::admin::v1 as admin;
@@ -16,9 +16,9 @@ use thalweg_record::{BatchBuilder, DecompressLimits, records};
 use thalweg_routes::{BrokerPort as _, ProduceCall, Produced, RoutedBrokers, RoutedOptions};
 use thalweg_rpc::{Error, ServerHandle};
 use thalweg_types::{
-    Acks, BrokerEpoch, CompressionType, ControllerEpoch, CoordinatorEpoch, DirId, IncarnationId,
-    LeaderEpoch, LogIndex, NodeId, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
-    TopicId, TopicIdPartition, TopicName, Uuid,
+    Acks, CompressionType, ControllerEpoch, CoordinatorEpoch, DirId, IncarnationId, LeaderEpoch,
+    LogIndex, NodeId, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicId,
+    TopicIdPartition, TopicName, Uuid,
 };
 
 use crate::edge::rig::{NOW_MS, Rig};
@@ -244,18 +244,14 @@ fn registered(id: i32, port: u16, role: NodeRole) -> Record {
         role,
         dir_id: DirId(Uuid::from_bytes([byte; 16])),
         incarnation: IncarnationId(Uuid::from_bytes([byte + 100; 16])),
-        broker_epoch: Some(BrokerEpoch(1)),
         endpoints: vec![Endpoint {
             listener: Endpoint::INTERNAL.to_owned(),
             host: "127.0.0.1".to_owned(),
             port,
         }],
         rack: Some(format!("rack-{id}")),
-        features: SupportedFeatures::known(),
-        fingerprint: None,
         fenced: true,
-        shutting_down_at: None,
-        degraded: None,
+        ..samples::registration(1)
     })
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_env::{Random as _, SeededRandom};
-use thalweg_metadata_core::{ConfigResource, Partition, Position, Record};
+use thalweg_metadata_core::{ConfigResource, Partition, Position, Record, samples};
 use thalweg_metadata_feed::Publisher;
 use thalweg_types::{
     CompressionType, IsolationLevel, LeaderEpoch, LogIndex, NodeId, Offset, PartitionEpoch,
@@ -241,20 +241,12 @@ impl World {
 fn state_of(log: &Log) -> Partition {
     Partition {
         replicas: vec![NodeId(0), NodeId(1)],
-        adding: Vec::new(),
-        removing: Vec::new(),
         isr: vec![NodeId(0), NodeId(1)],
-        elr: Vec::new(),
         leader: log.leaderless_until.is_none().then_some(NodeId(log.epoch % 2)),
         leader_epoch: LeaderEpoch(log.epoch),
         partition_epoch: PartitionEpoch(2 * log.epoch + i32::from(log.leaderless_until.is_some())),
-        min_isr: 1,
-        durability: Default::default(),
-        recovery: Default::default(),
         unclean_epoch: log.unclean_epoch.map(LeaderEpoch),
-        unproven: Vec::new(),
-        added_at: None,
-        factor_range: None,
+        ..samples::partition()
     }
 }
 

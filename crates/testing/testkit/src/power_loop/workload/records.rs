@@ -5,13 +5,13 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::Bytes;
+use thalweg_dice::Dice;
 use thalweg_proto::common::v1::Header;
 use thalweg_proto::consumer::v1 as consumer;
 use thalweg_proto::producer::v1::Record;
 
 use super::Workload;
 use crate::checker::{Kind, Verdict};
-use crate::dice::Dice;
 use crate::history::Place;
 use crate::incompressible;
 use crate::operator::Operator as _;

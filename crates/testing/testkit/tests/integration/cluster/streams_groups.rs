@@ -2,13 +2,13 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{Cluster, Operator, Shape, finish_repeatable, skip};
+use thalweg_testkit::{Cluster, Operator, Running, Shape, finish_repeatable, skip};
 
 use super::edge::Edge;
 
@@ -26,7 +26,7 @@ struct Smoke {
 
 /// Killed when dropped.
 struct Java {
-    process: Child,
+    process: Running,
     log: PathBuf,
 }
 
@@ -136,7 +136,7 @@ impl Smoke {
         let (file, mut java) =
             (File::create(&log).expect("the folder exists"), self.command(arguments));
         java.stdout(file.try_clone().expect("a descriptor is free")).stderr(file);
-        Java { process: java.spawn().expect("Java starts"), log }
+        Java { process: Running::start(&mut java), log }
     }
 }
 
@@ -153,7 +153,7 @@ fn watch(processes: &mut [Java], what: &str, mut holds: impl FnMut() -> bool) {
 
 impl Java {
     fn is_running(&mut self) -> bool {
-        matches!(self.process.try_wait(), Ok(None))
+        matches!(self.process.0.try_wait(), Ok(None))
     }
 
     fn assert_running(&mut self) {
@@ -164,12 +164,5 @@ impl Java {
         let log = fs::read_to_string(&self.log).expect("the log was created");
         let lines = Vec::from_iter(log.lines());
         lines[lines.len().saturating_sub(200)..].join("\n")
-    }
-}
-
-impl Drop for Java {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }

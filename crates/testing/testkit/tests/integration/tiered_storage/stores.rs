@@ -2,6 +2,7 @@
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Command, Stdio};
+use thalweg_testkit::Running;
 
 use super::*;
 
@@ -20,22 +21,13 @@ urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request)
 print(query)
 "#;
 
-struct Store(std::process::Child);
-
-impl Drop for Store {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// Returns the address that the server announces.
 fn start(
     program: &str,
     arguments: &str,
     variables: &[(&str, String)],
     home: &Path,
-) -> (Store, String) {
+) -> (Running, String) {
     let (output, writer) = std::io::pipe().expect("a pipe");
     let mut command = Command::new(thalweg_testkit::clients_directory().join(program));
     command.args(arguments.split(' ')).current_dir(home).env_clear().envs(variables.to_vec());
@@ -44,7 +36,7 @@ fn start(
         .env("PATH", std::env::var("PATH").expect("it is set"))
         .stdin(Stdio::null());
     command.stdout(writer.try_clone().expect("a pipe")).stderr(writer);
-    let store = Store(command.spawn().expect("run scripts/dev/install-object-stores"));
+    let store = Running(command.spawn().expect("run scripts/dev/install-object-stores"));
     drop(command);
     let mut output = BufReader::new(output);
     let announced = |line: String| Some(format!("http://{}", line.split_once("http://")?.1.trim()));

@@ -2,11 +2,11 @@
 
 use std::slice;
 
+use thalweg_dice::Dice;
 use thalweg_share_core::ShareConfig;
 use thalweg_types::{Offset, Timestamp};
 
 use super::*;
-use crate::dice::Dice;
 use crate::world::{config, place};
 
 const CALL: Call = Call { member_id: ShareMemberId(1), began: 0, ended: 1 };
@@ -37,7 +37,7 @@ fn log_with(id: usize) -> Log {
 
 impl Scene {
     fn new(has_both: bool) -> Self {
-        let config = ShareConfig { is_ordered: true, ..config(&mut Dice(1)) };
+        let config = ShareConfig { is_ordered: true, ..config(&mut Dice::new(1)) };
         let (mut checker, stale, log) = (Checker::new(config, 1), log_with(0), log_with(1));
         if has_both {
             checker.acquired(CALL, FIRST_LOAD, &stale.records[0], 1, slice::from_ref(&stale));

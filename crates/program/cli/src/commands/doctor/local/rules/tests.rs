@@ -5,7 +5,7 @@ use std::sync::Arc;
 use thalweg_controller::VoterIdentity;
 use thalweg_doctor::Severity;
 use thalweg_metadata_core::{
-    Defaults, Endpoint, Image, NodeRole, Position, Record, Registration, SupportedFeatures,
+    Defaults, Endpoint, Image, NodeRole, Position, Record, Registration, samples,
 };
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_settings::{HostPort, Service};
@@ -166,17 +166,12 @@ fn cluster(fenced: bool) -> Arc<Image> {
     let (node_id, dir_id) = (NodeId(4), DirId(uuid(4)));
     let registration = Registration {
         node_id,
-        role: NodeRole::Broker,
         dir_id,
         incarnation: IncarnationId(uuid(5)),
         broker_epoch: None,
         endpoints: vec![endpoint()],
-        rack: None,
-        features: SupportedFeatures::known(),
-        fingerprint: None,
         fenced,
-        shutting_down_at: None,
-        degraded: None,
+        ..samples::registration(1)
     };
     let records = [
         Record::ClusterCreated { cluster_id: ClusterId(uuid(1)), defaults: Defaults::Replicated },
