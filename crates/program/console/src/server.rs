@@ -155,7 +155,14 @@ async fn dispatch(head: &Parts, visit: Visit) -> Result<Response, Problem> {
         Method::GET if visit.address.route() == Route::Bytes => {
             return download::bytes(&visit).await;
         }
-        Method::GET | Method::HEAD => pages::show(&visit).await,
+        Method::GET | Method::HEAD => {
+            let page = pages::show(&visit).await;
+            // The token has expired while the page was made. The next request renews it.
+            if page.status == StatusCode::FORBIDDEN && visit.awaits_renewal() {
+                return Ok(redirect(&visit.address));
+            }
+            page
+        }
         Method::POST if visit.address.route() == Route::Handover => {
             return Ok(handover::go_on(&visit, &head.headers));
         }
