@@ -300,6 +300,11 @@ impl Partition {
         self.inner.lock().links.iter().any(|link| link.is_on(stream) && link.copy.is_some())
     }
 
+    pub(crate) fn has_in_sync(&self, follower: NodeId) -> bool {
+        let inner = self.inner.lock();
+        inner.replica.as_leader().is_some_and(|leader| leader.partition().isr.contains(&follower))
+    }
+
     /// Whether the cursor's session goes on. If so, this broker has led ever since, and has not cut its log.
     pub(crate) fn is_in_session(&self, stream: &Arc<impl Downstream>, cursor: &PushCursor) -> bool {
         let inner = self.inner.lock();

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_panics::Critical;
 use thalweg_proto::internal::replication::v1 as proto;
 use thalweg_replication_core::{HandshakeAnswer, PushCursor};
@@ -287,7 +287,11 @@ impl FollowerStream {
         let mut state = self.state.lock();
         while state.window.has_room() {
             let partition = state.listed.pop_front()?;
-            if state.window.has_room_for(partition.id()) {
+            // A partition's lock comes before the stream's. An acknowledgement may make room meanwhile, so that is asked last.
+            let borrows = !state.window.has_room_for(partition.id())
+                && state.window.can_lend()
+                && MutexGuard::unlocked(&mut state, || partition.has_in_sync(self.node));
+            if borrows || state.window.has_room_for(partition.id()) {
                 return Some(partition);
             }
             state.held.push(partition);

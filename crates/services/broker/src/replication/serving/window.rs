@@ -2,6 +2,8 @@
 //!
 //! A response counts until the follower acknowledges it. So a slow follower ties up only a limited amount of memory. A partition that is
 //! far behind has only its own share in flight, and new appends to other partitions follow right behind it.
+//!
+//! An in-sync replica may borrow what the others leave, or a distant follower would limit a partition to one share in each round trip.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -51,6 +53,11 @@ impl Window {
 
     pub(super) fn has_room_for(&self, id: TopicIdPartition) -> bool {
         self.partitions.get(&id).is_none_or(|bytes| *bytes < self.partition_bytes_max)
+    }
+
+    /// Whether a partition may go beyond its share. Another share stays free, for a partition that has nothing in flight.
+    pub(super) fn can_lend(&self) -> bool {
+        self.bytes + 2 * self.partition_bytes_max <= self.bytes_max
     }
 
     /// The number of responses in flight.

@@ -71,6 +71,26 @@ fn sessions_begun_by(message: &proto::ReplicateResponse) -> impl Iterator<Item =
     })
 }
 
+#[test]
+fn only_an_in_sync_replica_borrows_from_the_window_and_it_leaves_a_share() {
+    let fixture = Fixture::stepped();
+    let replicas = vec![NodeId(1), FOLLOWER];
+    let (lagging, in_sync) = (partition(&fixture, 0), fixture.partition_at(1));
+    let registration = Registration { isr: replicas.clone(), replicas, ..fixture::led_by(1, 1) };
+    fixture::take_over(&in_sync, &registration);
+    let stream = stream(&fixture);
+    stream.state.lock().window = Window::new(10_000, 1_000);
+    let has_turn_after = |partition: &Arc<Partition>, sent_bytes| {
+        stream.state.lock().window.sent(vec![(partition.id(), sent_bytes)]);
+        stream.list(Arc::clone(partition));
+        stream.next_listed().is_some()
+    };
+    assert!(!has_turn_after(&lagging, 1_000));
+    assert!(has_turn_after(&in_sync, 1_000));
+    assert!(!has_turn_after(&in_sync, 6_000));
+    assert!(has_turn_after(&partition(&fixture, 2), 0));
+}
+
 /// The follower ignores an early push, and it is never resent: the replica would stay behind until the stream breaks.
 #[test]
 fn no_push_is_ahead_of_the_answer_that_begins_its_session() {
