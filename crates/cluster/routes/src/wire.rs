@@ -2,6 +2,7 @@
 //!
 //! Decoding trusts nothing: an invalid value is an error. The public functions are the serving side.
 
+pub mod appends;
 pub mod client;
 pub mod fetch;
 pub mod maintenance;

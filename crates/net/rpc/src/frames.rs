@@ -14,7 +14,7 @@
 //!   kind 3  a sign of life, empty
 //! ```
 //!
-//! A broker has a second such service, its fetch stream, which has a preface of its own ([`Protocol`]).
+//! A broker has further such services, its append and fetch streams, which have prefaces of their own ([`Protocol`]).
 //!
 //! There is no flow control besides TCP's. Connections count towards the server's limits, but do not pass the [`stack`](crate::stack).
 //! Between nodes with TLS, all of this is inside it, and only a node that may call the service's gRPC method is served.
@@ -62,6 +62,8 @@ pub enum Protocol {
     Main,
     /// A broker's fetch stream.
     Fetches,
+    /// A broker's append stream. A server that shuts down waits for it as for a call.
+    Appends,
 }
 
 impl Protocol {
@@ -69,6 +71,7 @@ impl Protocol {
         match self {
             Self::Main => b"THALWEG-FRAMES/1",
             Self::Fetches => b"THALWEG-FETCH/01",
+            Self::Appends => b"THALWEG-APPEND/1",
         }
     }
 }
@@ -168,7 +171,7 @@ async fn read_preface(io: &mut impl Io) -> Option<Protocol> {
     let mut read = Vec::new();
     loop {
         read.push(io.read_u8().await.ok()?);
-        let mut known = [Protocol::Main, Protocol::Fetches].into_iter();
+        let mut known = [Protocol::Main, Protocol::Fetches, Protocol::Appends].into_iter();
         let protocol = known.find(|it| it.preface().starts_with(&read))?;
         if read.len() == protocol.preface().len() {
             return Some(protocol);

@@ -175,7 +175,7 @@ impl Server {
         let service = stack::around(routes, &self.options, self.observer);
         let kept = GrpcService::new(service.clone());
         let (stop, mut stopped) = watch::channel(false);
-        let incoming = match frames {
+        let incoming = match frames.clone() {
             Some(frames) => frames.filter(admitted),
             None => admitted,
         };
@@ -185,6 +185,7 @@ impl Server {
                 let _ = stopped.wait_for(|stop| *stop).await;
             };
             connections::serve(incoming, service, unread, local_addr.is_some(), signal).await;
+            frames.unwrap_or_default().drain().await;
         }));
         let drain_time_max = self.options.drain_time_max;
         ServerHandle { local_addr, service: kept, drain_time_max, close, stop, task }

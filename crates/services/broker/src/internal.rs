@@ -74,12 +74,17 @@ impl InternalService {
         (Self { calls, generated }, InternalStreams(close))
     }
 
-    /// Adds the service, and the fetch stream.
+    /// Adds the service, and its streams in frames.
     pub fn add_to(self, routes: Routes) -> Routes {
-        let calls = self.calls.clone();
-        routes.with(self).with_frames_for(Protocol::Fetches, wire::fetch::PATH, move |connection| {
-            fetch::stream::serve(calls.clone(), connection)
-        })
+        let (appending, fetching) = (self.calls.clone(), self.calls.clone());
+        routes
+            .with(self)
+            .with_frames_for(Protocol::Appends, wire::appends::PATH, move |connection| {
+                append::serve_frames(appending.clone(), connection)
+            })
+            .with_frames_for(Protocol::Fetches, wire::fetch::PATH, move |connection| {
+                fetch::stream::serve(fetching.clone(), connection)
+            })
     }
 }
 
@@ -177,10 +182,7 @@ impl proto::broker_server::Broker for InternalCalls {
         &self,
         request: Request<Streaming<proto::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        let broker = Arc::clone(&self.broker);
-        let role = role_of(&request);
-        let answers = append::answers(broker, role, request.into_inner(), self.closing.clone());
-        Ok(Response::new(answers.boxed()))
+        Ok(Response::new(append::serve_call(self, role_of(&request), request.into_inner()).boxed()))
     }
 
     type FetchStream = BoxStream<'static, Result<proto::FetchResponse, Status>>;

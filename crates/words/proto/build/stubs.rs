@@ -10,6 +10,7 @@ use prost_build::{Comments, Method, Service, ServiceGenerator};
 /// Requests that come in frames only (`rpc/src/frames.rs`), each with its package.
 const FRAMED: &[(&str, &str)] = &[
     ("thalweg.internal.broker.v1", "FetchStreamRequest"),
+    ("thalweg.internal.broker.v1", "AppendFrame"),
     ("thalweg.internal.coordinator.v1", "NumberedCalls"),
 ];
 

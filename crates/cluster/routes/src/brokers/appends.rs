@@ -1,6 +1,7 @@
 //! Appends at the leaders: batches go to lanes, lanes to links, and a planner task reroutes lanes when leaders change.
 
 mod budget;
+mod carrying;
 mod lanes;
 mod link;
 
@@ -200,11 +201,10 @@ impl Shared {
             lanes.confirm_link(link, index);
             return Ok(link);
         }
+        let address = self.nodes.append_dialer(image, node).map(|it| (it, endpoint.clone()));
         let start = |id| -> AbortHandle {
-            self.nodes
-                .runtime
-                .spawn(critical("an append stream", link::run(Arc::clone(self), id, client)))
-                .abort_handle()
+            let running = carrying::run(Arc::clone(self), id, address, client);
+            self.nodes.runtime.spawn(critical("an append stream", running)).abort_handle()
         };
         Ok(lanes.open_link(node, endpoint, start))
     }

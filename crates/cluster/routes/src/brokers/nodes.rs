@@ -62,6 +62,12 @@ impl Nodes {
         self.with(image, id, |known| (known.endpoint.clone(), known.appends.clone()))
     }
 
+    /// How to open a connection of frames for appends. `None` for a broker in this process.
+    pub(super) fn append_dialer(&self, image: &Image, id: NodeId) -> Option<Dialer> {
+        let rack = image.node(id).and_then(|node| node.rack.as_deref());
+        self.local.is_none().then(|| self.dialer.counting(Purpose::Produce, rack))
+    }
+
     /// For any other call to a broker.
     pub(super) fn reads(&self, image: &Image, id: NodeId) -> Result<Client, Error> {
         self.channel(image, id).map(client)

@@ -41,7 +41,7 @@ impl Acceptor {
         serve: impl Fn(Connection) -> BoxFuture<'static, ()> + Send + Sync + 'static,
     ) {
         let places = Arc::new(Semaphore::new(match protocol {
-            Protocol::Main => CONNECTIONS_MAX,
+            Protocol::Main | Protocol::Appends => CONNECTIONS_MAX,
             Protocol::Fetches => FETCH_CONNECTIONS_MAX,
         }));
         self.services.push(Service { protocol, method, serve: Arc::new(serve), places });
@@ -52,6 +52,16 @@ impl Acceptor {
         // Admission has already limited the connections, and the wait for their first byte.
         let sorted = admitted.map(move |connection| self.clone().sort(connection));
         sorted.buffer_unordered(usize::MAX).filter_map(std::future::ready).boxed()
+    }
+
+    /// Resolves when no append stream is open, and declines new ones from then on. Breaking one off would leave its outcomes unknown.
+    pub(crate) async fn drain(&self) {
+        for Service { places, .. } in
+            self.services.iter().filter(|it| it.protocol == Protocol::Appends)
+        {
+            let _all = places.acquire_many(CONNECTIONS_MAX as u32).await;
+            places.close();
+        }
     }
 
     async fn sort<IO: Io>(

@@ -112,6 +112,22 @@ async fn connections_are_limited_and_end_with_the_server() {
 }
 
 #[tokio::test]
+async fn a_shutdown_waits_for_an_append_stream() {
+    let routes = Routes::new().with_frames_for(Protocol::Appends, "/any.Service/Method", echo);
+    let (server, address) = serve(routes);
+    let open = connect_for(Protocol::Appends, &Dialer::default(), &address, Role::Broker).await;
+    let (mut messages, sender) = open.unwrap().unwrap().split::<Bytes>(BYTES_MAX);
+    let shutdown = tokio::spawn(server.shutdown());
+    while tokio::net::TcpStream::connect(&address).await.is_ok() {
+        tokio::task::yield_now().await;
+    }
+    let late = Bytes::from_static(b"late");
+    sender.send_all(futures_util::stream::iter([Ok(Slices::of(&late))])).await;
+    assert_eq!(messages.try_next().await.unwrap(), Some(late));
+    shutdown.await.unwrap();
+}
+
+#[tokio::test]
 async fn a_bad_frame_is_answered_with_its_cause() {
     let cases: [(&[u8], &str); 5] = [
         (&[9, 0, 0, 0, 0], "unknown kind of frame: 9"),

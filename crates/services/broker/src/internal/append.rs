@@ -11,73 +11,91 @@
 //! A batch that waits for its transaction's coordinator is set aside and the stream reads on, because that coordinator's own appends may be
 //! behind it. The partition keeps the producer's order. Such batches have their own budget and do not count against the stream's limits.
 //!
-//! Polling the response stream drives everything, so a gateway that does not take responses is not read from.
+//! A task reads and appends. It leaves the results to the [`outbox`], so that a response need not wake it.
+
+mod outbox;
 
 use std::collections::HashMap;
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
+use futures_util::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, stream};
+use thalweg_panics::contained;
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_routes::{Target, Transaction, wire};
+use thalweg_rpc::frames::{Connection, Messages};
 use thalweg_rpc::nodes::permissions;
+use thalweg_rpc::slices::Slices;
 use thalweg_rpc::{Error, Role};
 use thalweg_types::{Acks, ErrorCode, Offset, Outcome, TopicPartition};
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tonic::{Status, Streaming};
 
-use super::convert;
+use super::{InternalCalls, convert};
 use crate::append::Submitted;
 use crate::broker::Broker;
 use crate::error::{AppendError, ProduceError};
 use crate::partition::Condition;
-
-/// Most unanswered batches. Each costs a few hundred bytes here; the log owns their records.
-const BATCHES_IN_FLIGHT_MAX: usize = 4_096;
-
-/// Most bytes of unanswered batches. One batch is always accepted, however large.
-const BYTES_IN_FLIGHT_MAX: usize = 32 * 1024 * 1024;
+use outbox::Outbox;
 
 /// Batches that arrive together share a flush and a message to each follower. After this many bytes, those begin without the rest.
 const GATHERED_BYTES_MAX: usize = 256 * 1024;
 
-/// Most results in one message. Such a message fits into a window of 4 MiB many times.
-const ANSWERS_AT_ONCE_MAX: usize = 1_024;
+/// A smaller batch is always copied, so that it does not keep the much larger buffer of its connection alive.
+const UNCOPIED_BYTES_MIN: usize = 1 << 20;
 
 /// Most partitions closed for their current round. A gateway reopens them as it resends, so only a faulty peer reaches this limit.
 const REFUSED_PARTITIONS_MAX: usize = 100_000;
 
-pub(super) fn answers(
-    broker: Arc<Broker>,
+pub(super) async fn serve_frames(calls: InternalCalls, connection: Connection) {
+    let role = connection.caller().map(|node| node.role);
+    let (frames, sender) = connection.split_requests(wire::appends::FRAME_BYTES_MAX);
+    let requests = frames
+        .map_ok(|frame: proto::AppendFrame| stream::iter(frame.requests).map(Ok))
+        .try_flatten();
+    let responses = responses(&calls, role, requests.boxed());
+    sender.send_all(responses.map_ok(|response| Slices::of(&response))).await;
+}
+
+pub(super) fn serve_call(
+    calls: &InternalCalls,
     role: Option<Role>,
     requests: Streaming<proto::AppendRequest>,
-    closing: watch::Receiver<bool>,
-) -> impl Stream<Item = Result<proto::AppendResponse, Status>> + Send {
-    let appends = Appends {
-        broker,
+) -> impl Stream<Item = Result<proto::AppendResponse, Status>> + Send + use<> {
+    responses(calls, role, requests.map_err(unreadable).boxed()).err_into()
+}
+
+/// Dropping them ends the reading too.
+fn responses(
+    calls: &InternalCalls,
+    role: Option<Role>,
+    requests: Messages<proto::AppendRequest>,
+) -> impl Stream<Item = Result<proto::AppendResponse, Error>> + Send + use<> {
+    let outbox = Arc::new(Outbox::default());
+    let mut appends = Appends {
+        broker: Arc::clone(&calls.broker),
         role,
         requests: Some(requests),
-        closing: Some(closing),
+        closing: Some(calls.closing.clone()),
         read_count: 0,
         appending: None,
         waiting: FuturesUnordered::new(),
-        pending: FuturesUnordered::new(),
-        bytes_in_flight: 0,
+        outbox: Arc::clone(&outbox),
         gathered_bytes: 0,
         refused: HashMap::new(),
     };
-    stream::unfold(Some(appends), |appends| async move {
-        let mut appends = appends?;
-        match thalweg_inline::scoped(appends.next()).await {
-            Ok(Some(answer)) => Some((Ok(answer), Some(appends))),
-            Ok(None) => None,
-            Err(error) => Some((Err(error.into()), None)),
-        }
+    let mut task = JoinSet::new();
+    task.spawn(async move {
+        let ended = contained(thalweg_inline::scoped(appends.append_all()).boxed()).await;
+        appends.outbox.end(ended.unwrap_or_else(|panicked| Err(panicked.into())).err());
+    });
+    stream::poll_fn(move |context| {
+        let _lives_as_long = &task;
+        outbox.poll_response(context)
     })
 }
 
@@ -86,7 +104,7 @@ struct Appends {
     /// The sender's role; `None` without TLS.
     role: Option<Role>,
     /// `None`: the gateway has closed its side.
-    requests: Option<Streaming<proto::AppendRequest>>,
+    requests: Option<Messages<proto::AppendRequest>>,
     /// `None` once the gateway has been asked to stop sending.
     closing: Option<watch::Receiver<bool>>,
     read_count: u64,
@@ -94,9 +112,7 @@ struct Appends {
     appending: Option<BoxFuture<'static, AppendAttempt>>,
     /// Batches that wait for a coordinator.
     waiting: FuturesUnordered<BoxFuture<'static, AppendAttempt>>,
-    /// Appended batches whose acknowledgement is awaited.
-    pending: FuturesUnordered<BoxFuture<'static, (proto::AppendResult, usize)>>,
-    bytes_in_flight: usize,
+    outbox: Arc<Outbox>,
     gathered_bytes: usize,
     /// For each closed partition: the last round that is closed, and the reason.
     refused: HashMap<Target, (u64, Error)>,
@@ -127,7 +143,6 @@ struct AppendAttempt {
 
 /// What happens next on a stream.
 enum StreamEvent {
-    Acknowledged(proto::AppendResult, usize),
     Appended(AppendAttempt),
     Request(proto::AppendRequest),
     RequestsEnded,
@@ -135,50 +150,38 @@ enum StreamEvent {
 }
 
 impl Appends {
-    /// The next message; `None` after the last.
-    async fn next(&mut self) -> Result<Option<proto::AppendResponse>, Error> {
-        let mut answer = proto::AppendResponse::default();
-        self.gathered_bytes = 0;
-        while answer.results.is_empty() && !answer.closing {
-            let is_over = self.requests.is_none() && self.appending.is_none();
-            if is_over && self.waiting.is_empty() && self.pending.is_empty() {
-                return Ok(None);
-            }
-            match self.event().await? {
-                StreamEvent::Acknowledged(result, bytes) => {
-                    answer.results.push(self.acknowledged(result, bytes));
+    /// Until the gateway has closed its side, and every result is in the outbox.
+    async fn append_all(&mut self) -> Result<(), Error> {
+        while self.requests.is_some() || self.appending.is_some() || !self.waiting.is_empty() {
+            let at_once = match self.event().await? {
+                StreamEvent::Appended(appended) => self.appended(appended)?,
+                StreamEvent::Request(request) => self.begin(request),
+                StreamEvent::RequestsEnded => {
+                    self.requests = None;
+                    None
                 }
-                StreamEvent::Appended(appended) => answer.results.extend(self.appended(appended)?),
-                StreamEvent::Request(request) => answer.results.extend(self.begin(request)),
-                StreamEvent::RequestsEnded => self.requests = None,
                 StreamEvent::Closing => {
                     self.closing = None;
-                    answer.closing = true;
+                    self.outbox.announce_closing();
+                    None
                 }
+            };
+            if let Some(result) = at_once {
+                self.outbox.add(std::future::ready((result, 0)).boxed(), 0);
             }
         }
-        // Acknowledgements come in groups, by the flush that covers them.
-        while answer.results.len() < ANSWERS_AT_ONCE_MAX
-            && let Some(Some((result, bytes))) = self.pending.next().now_or_never()
-        {
-            answer.results.push(self.acknowledged(result, bytes));
-        }
-        Ok(Some(answer))
-    }
-
-    fn acknowledged(&mut self, result: proto::AppendResult, bytes: usize) -> proto::AppendResult {
-        self.bytes_in_flight = self.bytes_in_flight.saturating_sub(bytes);
-        result
+        Ok(())
     }
 
     async fn event(&mut self) -> Result<StreamEvent, Error> {
-        let reads_on = self.appending.is_none() && self.has_room();
-        let Self { requests, closing, appending, waiting, pending, .. } = self;
+        let reads_on = self.appending.is_none();
+        let Self { requests, closing, appending, waiting, outbox, .. } = self;
+        let request = async {
+            outbox.room().await;
+            maybe(requests.as_mut().map(|requests| requests.try_next()).as_mut()).await
+        };
         tokio::select! {
             biased;
-            Some((result, bytes)) = pending.next(), if !pending.is_empty() => {
-                Ok(StreamEvent::Acknowledged(result, bytes))
-            }
             // Before anything is read: a refusal may close the round.
             Some(appended) = waiting.next(), if !waiting.is_empty() => Ok(StreamEvent::Appended(appended)),
             appended = maybe(appending.as_mut()) => {
@@ -186,17 +189,8 @@ impl Appends {
                 Ok(StreamEvent::Appended(appended))
             }
             () = closing_requested(closing.as_mut()) => Ok(StreamEvent::Closing),
-            request = read(requests.as_mut()), if reads_on => match request {
-                Ok(Some(request)) => Ok(StreamEvent::Request(request)),
-                Ok(None) => Ok(StreamEvent::RequestsEnded),
-                Err(status) => Err(unreadable(status)),
-            },
+            request = request, if reads_on => Ok(request?.map_or(StreamEvent::RequestsEnded, StreamEvent::Request)),
         }
-    }
-
-    fn has_room(&self) -> bool {
-        self.pending.len() < BATCHES_IN_FLIGHT_MAX
-            && (self.bytes_in_flight < BYTES_IN_FLIGHT_MAX || self.pending.is_empty())
     }
 
     /// Hands a batch to its partition, or refuses it.
@@ -283,8 +277,7 @@ impl Appends {
             let acknowledged = broker.acknowledged(pending, wait).await;
             (acknowledged_result(&broker, number, &target.at, acknowledged), bytes)
         };
-        self.bytes_in_flight += bytes;
-        self.pending.push(awaiting.boxed());
+        self.outbox.add(awaiting.boxed(), bytes);
         Ok(None)
     }
 
@@ -338,9 +331,15 @@ fn check(role: Option<Role>, request: proto::AppendRequest) -> Result<ValidAppen
             !request.batch.is_empty(),
         )?,
         transaction: request.transaction.map(wire::transactions::decode_transaction).transpose()?,
-        // The log stamps the batch in place. It is copied only if another message still shares its buffer.
-        batch: request.batch.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..])),
+        batch: own(request.batch),
     })
+}
+
+/// The log stamps a batch in place, and keeps it.
+fn own(batch: Bytes) -> BytesMut {
+    let is_large = batch.len() >= UNCOPIED_BYTES_MIN;
+    let unshared = if is_large { batch.try_into_mut() } else { Err(batch) };
+    unshared.unwrap_or_else(|shared| BytesMut::from(&shared[..]))
 }
 
 fn acknowledged_result(
@@ -398,21 +397,6 @@ async fn closing_requested(closing: Option<&mut watch::Receiver<bool>>) {
     match closing {
         // A dropped sender also means closing.
         Some(closing) => drop(closing.wait_for(|closing| *closing).await),
-        None => std::future::pending().await,
-    }
-}
-
-async fn read(
-    requests: Option<&mut Streaming<proto::AppendRequest>>,
-) -> Result<Option<proto::AppendRequest>, Status> {
-    match requests {
-        Some(requests) => {
-            poll_fn(|context| match requests.poll_next_unpin(context) {
-                Poll::Ready(next) => Poll::Ready(next.transpose()),
-                Poll::Pending => Poll::Pending,
-            })
-            .await
-        }
         None => std::future::pending().await,
     }
 }

@@ -499,6 +499,11 @@ impl Lanes {
         self.links.get(&id).is_some_and(Link::is_busy)
     }
 
+    /// See [`Link::is_done`].
+    pub(super) fn is_done(&self, id: LinkId) -> bool {
+        self.links.get(&id).is_none_or(Link::is_done)
+    }
+
     /// Makes a link; the one to the node's former address, if any, takes nothing more.
     pub(super) fn open_link(
         &mut self,

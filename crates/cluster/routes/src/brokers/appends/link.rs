@@ -1,27 +1,18 @@
-//! One stream of appends to one broker: its queue, its requests in flight, and the task that runs it.
+//! One stream of appends to one broker: its queue, and its requests in flight.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll, Waker, ready};
+use std::task::Waker;
 
 use bytes::Bytes;
-use futures_util::Stream;
 use thalweg_proto::internal::broker::v1 as proto;
-use thalweg_proto::internal::broker::v1::append_request::Condition;
-use thalweg_rpc::Error;
-use thalweg_types::{Acks, ErrorCode, LogIndex, NodeId, Offset};
+use thalweg_types::{Acks, LogIndex, NodeId, Offset};
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
-use tonic::Status;
 
-use super::Shared;
-use super::lanes::{LaneId, Lanes, Ticket, Verdict};
-use crate::brokers::nodes::Client;
+use super::lanes::{LaneId, Ticket, Verdict};
 use crate::target::Target;
 use crate::transactions::Transaction;
-use crate::wire;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct LinkId(pub(super) u64);
@@ -108,6 +99,11 @@ impl Link {
         !self.queue.is_empty() && (self.was_crowded || !self.sent.is_empty())
     }
 
+    /// Whether it will neither send anything nor get a response that somebody waits for.
+    pub(super) fn is_done(&self) -> bool {
+        self.is_retired && self.once.is_empty() && self.sent.is_empty()
+    }
+
     pub(super) fn queue(&mut self, queued: Queued) {
         self.queue.push_back(queued);
     }
@@ -184,103 +180,4 @@ impl Link {
     pub(super) fn abort(&self) {
         self.task.abort();
     }
-}
-
-/// The sending side of the stream, as the connection takes it.
-struct Outbound {
-    shared: Arc<Shared>,
-    id: LinkId,
-    /// `None` once the broker has accepted the stream. Nothing is sent before that, because a stopping broker drops a new stream unread,
-    /// and its batches would have an unknown outcome.
-    accepted: Option<oneshot::Receiver<()>>,
-    /// The last poll found nothing to send.
-    was_idle: bool,
-}
-
-impl Stream for Outbound {
-    type Item = proto::AppendRequest;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        if let Some(accepted) = &mut self.accepted {
-            let is_refused = ready!(Pin::new(accepted).poll(context)).is_err();
-            self.accepted = None;
-            if is_refused {
-                return Poll::Ready(None);
-            }
-        }
-        let was_idle = std::mem::take(&mut self.was_idle);
-        let take = |lanes: &mut Lanes| {
-            let gives_way = was_idle && lanes.is_busy(self.id);
-            (!gives_way).then(|| lanes.take(self.id, context.waker()))
-        };
-        let Some(taken) = self.shared.with(take) else {
-            // The runtime polls a woken task next. This lets the other ready calls run first, so that their batches share a frame.
-            context.waker().wake_by_ref();
-            return Poll::Pending;
-        };
-        match taken {
-            Taken::Finished => Poll::Ready(None),
-            Taken::Nothing => {
-                self.was_idle = true;
-                Poll::Pending
-            }
-            Taken::Once(request) => Poll::Ready(Some(request)),
-            Taken::Batch {
-                target,
-                bytes,
-                acks,
-                deadline,
-                expected_offset,
-                transaction,
-                partition_count,
-                round,
-            } => {
-                let left = deadline.saturating_duration_since(Instant::now());
-                Poll::Ready(Some(proto::AppendRequest {
-                    topic: target.at.topic.as_str().to_owned(),
-                    partition: target.at.partition.0,
-                    batch: bytes,
-                    acks: wire::encode_acks(acks).into(),
-                    timeout_ms: u32::try_from(left.as_millis()).unwrap_or(u32::MAX),
-                    round,
-                    condition: expected_offset.map(|offset| Condition::ExpectedOffset(offset.0)),
-                    topic_id: target.wire_topic_id(),
-                    transaction: transaction.as_ref().map(wire::transactions::encode_transaction),
-                    partition_count,
-                }))
-            }
-        }
-    }
-}
-
-/// Keeps the stream until it ends, for whatever reason.
-pub(super) async fn run(shared: Arc<Shared>, id: LinkId, client: Client) {
-    let error = match keep(&shared, id, client).await {
-        Ok(()) => Error::new(ErrorCode::NetworkException, "the broker ended the stream"),
-        Err(status) => Error::from(status),
-    };
-    tracing::debug!(%error, "append stream to a broker ended");
-    let error = Error::new(ErrorCode::NetworkException, error.message);
-    shared.with(|lanes| lanes.lost(id, &error, Instant::now()));
-}
-
-async fn keep(shared: &Arc<Shared>, id: LinkId, mut client: Client) -> Result<(), Status> {
-    let (accept, accepted) = oneshot::channel();
-    let outbound =
-        Outbound { shared: Arc::clone(shared), id, accepted: Some(accepted), was_idle: false };
-    let mut answers = client.append(outbound).await?.into_inner();
-    // If the stream has broken already, its answers say so.
-    let _ = accept.send(());
-    while let Some(answer) = answers.message().await? {
-        let now = Instant::now();
-        shared.with(|lanes| {
-            for result in answer.results {
-                lanes.answered(id, result.number, wire::decode_produced(result), now);
-            }
-            if answer.closing {
-                lanes.retire(id);
-            }
-        });
-    }
-    Ok(())
 }
