@@ -22,7 +22,6 @@ pub(crate) mod intake;
 pub(crate) mod observe;
 mod roles;
 
-use std::pin::Pin;
 use std::sync::Arc;
 
 use http::{Request, Response};
@@ -64,8 +63,11 @@ impl<S> CallService for S where
 {
 }
 
-/// What a layer's call returns.
-type Answer = Pin<Box<dyn Future<Output = Result<Response<Body>, !>> + Send>>;
+/// What a layer's call returns. Layers wrap it with combinators: an `async` block would hold the inner future twice, and a box costs an
+/// allocation.
+trait Answer: Future<Output = Result<Response<Body>, !>> + Send + 'static {}
+
+impl<F: Future<Output = Result<Response<Body>, !>> + Send + 'static> Answer for F {}
 
 /// The whole stack around the routes, built from the inside out.
 pub(crate) fn around(
@@ -86,7 +88,7 @@ pub(crate) fn around(
 }
 
 /// A service that hands each request to `call`, together with the service below.
-fn layer<S: CallService + Sync, A: Future<Output = Result<Response<Body>, !>> + Send + 'static>(
+fn layer<S: CallService + Sync, A: Answer>(
     mut inner: S,
     call: impl Fn(&mut S, Request<Body>) -> A + Clone + Send + Sync + 'static,
 ) -> impl CallService + Sync {
@@ -94,8 +96,8 @@ fn layer<S: CallService + Sync, A: Future<Output = Result<Response<Body>, !>> + 
 }
 
 /// Answers a call without the service below.
-fn at_once(response: Response<Body>) -> Answer {
-    Box::pin(std::future::ready(Ok(response)))
+fn at_once(response: Response<Body>) -> impl Answer {
+    std::future::ready(Ok(response))
 }
 
 /// An error as the whole answer to a call.

@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures_util::{FutureExt as _, TryFutureExt as _};
 use http::Request;
 use thalweg_types::ErrorCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -71,17 +72,21 @@ impl Admission {
         })
     }
 
-    pub(super) fn call(&self, inner: &mut impl CallService, request: Request<Body>) -> Answer {
-        if request.uri().path().starts_with(HEALTH_PATH) {
-            return Box::pin(inner.call(request));
-        }
-        match self.admit(request.uri().path()) {
-            Ok(place) => {
-                let answer = inner.call(request);
-                Box::pin(async move { Ok(body::guard(answer.await?, place)) })
-            }
-            Err(error) => at_once(refusal(error)),
-        }
+    pub(super) fn call<S: CallService>(
+        &self,
+        inner: &mut S,
+        request: Request<Body>,
+    ) -> impl Answer + use<S> {
+        let path = request.uri().path();
+        let place = match (!path.starts_with(HEALTH_PATH)).then(|| self.admit(path)).transpose() {
+            Ok(place) => place,
+            Err(error) => return at_once(refusal(error)).left_future(),
+        };
+        let hold = |response| match place {
+            Some(place) => body::guard(response, place),
+            None => response,
+        };
+        inner.call(request).map_ok(hold).right_future()
     }
 }
 
@@ -89,7 +94,7 @@ impl body::Guard for OwnedSemaphorePermit {}
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt as _;
+    use futures_util::future::BoxFuture;
     use http::Response;
     use tonic::{Code, Status};
 
@@ -101,9 +106,9 @@ mod tests {
         let admission = Admission::new(1, ["test.Apart"].into_iter(), None);
         let call = |path: &str| {
             let request = Request::post(path).body(Body::empty()).unwrap();
-            admission.call(&mut tower::service_fn(forever), request)
+            admission.call(&mut tower::service_fn(forever), request).boxed()
         };
-        let refused = |answer: Answer| {
+        let refused = |answer: BoxFuture<'_, Result<Response<Body>, !>>| {
             let answer = answer.now_or_never()?.unwrap();
             Status::from_header_map(answer.headers()).map(|status| status.code())
         };

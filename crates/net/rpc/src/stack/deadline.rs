@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use http::{HeaderMap, Request};
 use tokio::time::{Instant, timeout};
 use tonic::body::Body;
@@ -19,26 +20,24 @@ use crate::error::Error;
 const TIMEOUT_DIGITS_MAX: usize = 8;
 
 /// `call_time_max`: longest time until an answer must have begun.
-pub(super) fn call(
+pub(super) fn call<S: CallService>(
     call_time_max: Duration,
-    inner: &mut impl CallService,
+    inner: &mut S,
     mut request: Request<Body>,
-) -> Answer {
+) -> impl Answer + use<S> {
+    let refuse = |error| at_once(refusal(error)).left_future();
     let (deadline, limit) = match grpc_timeout(request.headers()) {
-        Err(error) => return at_once(refusal(error)),
-        Ok(Some(Duration::ZERO)) => return at_once(refusal(Error::expired_before_start())),
+        Err(error) => return refuse(error),
+        Ok(Some(Duration::ZERO)) => return refuse(Error::expired_before_start()),
         // At most 99,999,999 hours, which an `Instant` can hold.
         Ok(Some(left)) => (Deadline::at(Instant::now() + left), left.min(call_time_max)),
         Ok(None) => (Deadline::NEVER, call_time_max),
     };
     request.extensions_mut().insert(deadline);
-    let answer = inner.call(request);
-    Box::pin(async move {
-        match timeout(limit, answer).await {
-            Ok(answer) => answer,
-            Err(_) => Ok(refusal(Error::timed_out(limit))),
-        }
-    })
+    let late = move |_| Ok(refusal(Error::timed_out(limit)));
+    timeout(limit, inner.call(request))
+        .map(move |answer| answer.unwrap_or_else(late))
+        .right_future()
 }
 
 /// The caller's patience, by the gRPC protocol's notation: digits and one of H M S m u n.

@@ -1,8 +1,7 @@
 //! Gives our typed detail to errors that the gRPC library makes itself: an undecodable, oversized or unknown message never reaches
 //! a service, and its caller should still learn code and outcome the same way as always. A call that panics gets a typed error too.
 
-use std::pin::pin;
-
+use futures_util::FutureExt as _;
 use http::{Request, Response};
 use thalweg_panics::{contain, contained, planted};
 use tonic::body::Body;
@@ -11,23 +10,29 @@ use tonic::{Code, Status};
 use super::{Answer, CallService, refusal};
 use crate::error::Error;
 
-pub(super) fn call(inner: &mut impl CallService, request: Request<Body>) -> Answer {
+pub(super) fn call<S: CallService>(inner: &mut S, request: Request<Body>) -> impl Answer + use<S> {
     let uri = request.uri().clone();
     let begun = contain(|| {
         planted(uri.path());
-        inner.call(request)
+        // The layers below share this box, so that the task of a call moves only a pointer.
+        Box::pin(inner.call(request))
     });
-    Box::pin(async move {
-        let response = match async { contained(pin!(begun?)).await }.await {
-            Ok(response) => response?,
-            Err(panicked) => return Ok(refusal(panicked.into())),
-        };
-        let Some(error) = library_error(&response, uri.path()) else { return Ok(response) };
-        // The library's other headers stay, such as the encodings that it would have accepted.
-        let (mut head, _) = response.into_parts();
-        head.headers.extend(refusal(error).into_parts().0.headers);
-        Ok(Response::from_parts(head, Body::empty()))
+    let answer = match begun {
+        Ok(answer) => contained(answer).left_future(),
+        Err(panicked) => std::future::ready(Err(panicked)).right_future(),
+    };
+    answer.map(move |answer| match answer {
+        Ok(Ok(response)) => Ok(detailed(response, uri.path())),
+        Err(panicked) => Ok(refusal(panicked.into())),
     })
+}
+
+fn detailed(response: Response<Body>, path: &str) -> Response<Body> {
+    let Some(error) = library_error(&response, path) else { return response };
+    // The library's other headers stay, such as the encodings that it would have accepted.
+    let (mut head, _) = response.into_parts();
+    head.headers.extend(refusal(error).into_parts().0.headers);
+    Response::from_parts(head, Body::empty())
 }
 
 /// The error behind an answer that consists of nothing else and carries no detail, if the library refused the request.

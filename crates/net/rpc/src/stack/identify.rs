@@ -8,6 +8,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::future::Either;
 use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
@@ -39,10 +40,10 @@ struct Expiring {
 pub(super) fn call<S: CallService>(
     inner: &mut S,
     mut request: Request<Body>,
-) -> Either<S::Future, Answer> {
+) -> impl Answer + use<S> {
     // Refuse without the failure delay, so that an unauthenticated client cannot make the server hold large headers.
     if let Some(response) = oversized(&request).map(refusal).or_else(|| not_grpc(&request)) {
-        return Either::Right(at_once(response));
+        return Either::Right(at_once(response).boxed());
     }
     let header = request.headers_mut().remove(AUTHORIZATION);
     let session = request.extensions_mut().remove::<Arc<HttpSession>>();
@@ -51,7 +52,7 @@ pub(super) fn call<S: CallService>(
         return Either::Left(inner.call(request));
     };
     let inner = inner.clone();
-    Either::Right(Box::pin(async move {
+    Either::Right(FutureExt::boxed(async move {
         let header = header.as_ref().map(HeaderValue::as_bytes);
         let caller = match session.caller(&connected, header).await {
             Ok(caller) => caller,

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use futures_util::TryFutureExt as _;
 use http::Request;
 use http_body::{Frame, SizeHint};
 use parking_lot::Mutex;
@@ -106,7 +107,11 @@ impl Intake {
         Self { memory: Arc::new(memory), stream_paths: limit.map_or(&[], |limit| limit.paths) }
     }
 
-    pub(super) fn call(&self, inner: &mut impl CallService, mut request: Request<Body>) -> Answer {
+    pub(super) fn call<S: CallService>(
+        &self,
+        inner: &mut S,
+        mut request: Request<Body>,
+    ) -> impl Answer + use<S> {
         let held = Held::default();
         let encoding = Encoding::of(request.headers());
         let (memory, charged) = (Arc::clone(&self.memory), Arc::clone(&held));
@@ -125,8 +130,7 @@ impl Intake {
                 is_refused: false,
             })
         });
-        let answer = inner.call(request);
-        Box::pin(async move { Ok(body::guard(answer.await?, held)) })
+        inner.call(request).map_ok(|response| body::guard(response, held))
     }
 }
 

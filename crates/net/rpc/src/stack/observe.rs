@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::TryFutureExt as _;
 use http::{HeaderMap, Request, Uri};
 use thalweg_types::Caller;
 use tokio::time::Instant;
@@ -38,23 +39,19 @@ impl CallObserver for NoObserver {
     fn finished(&self, _: &str, _: Code, _: Duration) {}
 }
 
-pub(super) fn call(
+pub(super) fn call<S: CallService>(
     observer: &Arc<dyn CallObserver>,
-    inner: &mut impl CallService,
+    inner: &mut S,
     request: Request<Body>,
-) -> Answer {
+) -> impl Answer + use<S> {
     let mut call = Call::begin(&request, Arc::clone(observer));
     let span = call.span.clone();
-    let answer = span.in_scope(|| inner.call(request));
-    Box::pin(
-        async move {
-            let response = answer.await?;
-            // Answers without a body have their status in the head.
-            call.code = grpc_status(response.headers());
-            Ok(body::guard(response, call))
-        }
-        .instrument(span),
-    )
+    let answer = span.in_scope(|| inner.call(request)).map_ok(|response| {
+        // Answers without a body have their status in the head.
+        call.code = grpc_status(response.headers());
+        body::guard(response, call)
+    });
+    answer.instrument(span)
 }
 
 /// One call on its way; reports when it is dropped.

@@ -9,10 +9,7 @@ use tonic::body::Body;
 use super::{Answer, CallService, at_once, refusal};
 use crate::nodes::permissions;
 
-pub(super) fn call<S: CallService>(
-    inner: &mut S,
-    request: Request<Body>,
-) -> Either<S::Future, Answer> {
+pub(super) fn call<S: CallService>(inner: &mut S, request: Request<Body>) -> impl Answer + use<S> {
     let node = request.extensions().get::<NodeIdentity>();
     match node.map_or(Ok(()), |node| permissions::check(node.role, request.uri().path())) {
         Ok(()) => Either::Left(inner.call(request)),
