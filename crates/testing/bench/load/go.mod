@@ -3,6 +3,7 @@ module thalweg/bench/load
 go 1.27.0
 
 require (
+	github.com/nats-io/nats.go v1.56.0
 	github.com/twmb/franz-go v1.22.6
 	github.com/twmb/franz-go/pkg/kmsg v1.15.3
 	golang.org/x/sys v0.51.0
@@ -12,7 +13,10 @@ require (
 
 require (
 	github.com/klauspost/compress v1.21.1 // indirect
+	github.com/nats-io/nkeys v0.4.16 // indirect
+	github.com/nats-io/nuid v1.0.1 // indirect
 	github.com/pierrec/lz4/v4 v4.2.1 // indirect
+	golang.org/x/crypto v0.61.0 // indirect
 	golang.org/x/net v0.65.0 // indirect
 	golang.org/x/text v0.45.0 // indirect
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20261221170044-6871568f69e5 // indirect

@@ -1,4 +1,4 @@
-// The client of `thalweg-bench paths`. It writes or reads one topic with franz-go or grpc-go, and fails at the first wrong response.
+// The client of `thalweg-bench paths`. It writes or reads one topic with franz-go, grpc-go or nats.go, and fails at the first wrong response.
 // It prints the number of records, the seconds that they took, and the median and p99 of a call in milliseconds.
 // With -rate, those are the times from the writer to live consumers instead.
 package main
@@ -20,14 +20,14 @@ import (
 )
 
 var (
-	api         = flag.String("api", "kafka", "kafka, unary or stream; for a backlog also read or fetch-stream")
+	api         = flag.String("api", "kafka", "kafka, unary or stream; for a backlog also read or fetch-stream; for writes also nats")
 	address     = flag.String("address", "", "HOST:PORT of the server")
 	caFile      = flag.String("ca", "", "use TLS, and trust this PEM file")
 	topic       = flag.String("topic", "", "an existing topic")
 	partitions  = flag.Int("partitions", 12, "the topic's number of partitions")
 	callers     = flag.Int("callers", 1, "concurrent writers, which share one client")
 	callRecords = flag.Int("call-records", 1, "records that a call writes; 0 reads the whole topic, again and again")
-	requestIDs  = flag.Bool("request-ids", false, "give each gRPC write a request id")
+	requestIDs  = flag.Bool("request-ids", false, "give each gRPC write a request id, or each message of NATS an id")
 	seconds     = flag.Float64("seconds", 4, "start no call after this time")
 	recordsMax  = flag.Int64("records-max", 1_000_000, "start no call after writing so many records")
 	rate        = flag.Int("rate", 0, "start so many calls a second, whether or not earlier ones have ended, and read their records live")
@@ -57,6 +57,7 @@ func main() {
 		"kafka":        {kafkaWriter, kafkaReader, kafkaFollow},
 		"unary":        {produce, fetch, fetchStream},
 		"stream":       {produceStream, subscribe, fetchStream},
+		"nats":         {writer: natsWriter},
 		"read":         {reader: read},
 		"fetch-stream": {reader: fetchBacklog},
 	}[*api]

@@ -25,6 +25,7 @@ pub(crate) struct System {
 enum Server {
     Thalweg { program: PathBuf, settings: Vec<(String, String)> },
     Kafka { jars: PathBuf },
+    Nats { program: PathBuf, is_flushing: bool },
 }
 
 /// Thalweg, then Apache Kafka, both with their default durability.
@@ -44,6 +45,14 @@ pub(crate) fn baseline(program: &Path) -> System {
     System { name: "Baseline", server }
 }
 
+/// NATS JetStream with its defaults, and flushing every write.
+pub(crate) fn nats(program: &Path) -> [System; 2] {
+    [("NATS", false), ("flushing NATS", true)].map(|(name, is_flushing)| System {
+        name,
+        server: Server::Nats { program: program.to_owned(), is_flushing },
+    })
+}
+
 impl System {
     fn ours(site: &Site) -> Self {
         let (program, settings) = (site.thalweg.clone(), site.settings.clone());
@@ -52,5 +61,9 @@ impl System {
 
     pub(crate) fn is_ours(&self) -> bool {
         matches!(self.server, Server::Thalweg { .. })
+    }
+
+    pub(crate) fn is_nats(&self) -> bool {
+        matches!(self.server, Server::Nats { .. })
     }
 }

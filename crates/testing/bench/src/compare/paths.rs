@@ -16,7 +16,7 @@ use super::table::{self, Readings, Table};
 use super::warm_up::WarmUp;
 use super::{Contest, Stage, turns};
 use crate::error::Error;
-use crate::system::{BROKER_COUNT, Cluster, Site, System};
+use crate::system::{self, BROKER_COUNT, Cluster, Site, System};
 use column::Column;
 use rows::{Load, Path, Row};
 
@@ -56,6 +56,9 @@ pub(crate) struct Paths {
     /// The client, from `scripts/dev/install-test-clients --only bench_load`.
     #[arg(long, value_name = "PROGRAM", default_value = "target/clients/bench-load")]
     client: PathBuf,
+    /// A `nats-server`. NATS JetStream then takes the plain writes too, with its defaults and flushing.
+    #[arg(long, value_name = "PROGRAM")]
+    nats: Option<PathBuf>,
 }
 
 pub(crate) fn run(arguments: &Paths) -> Result<(), Error> {
@@ -72,7 +75,8 @@ pub(crate) fn run_live(arguments: &Paths) -> Result<(), Error> {
 
 /// Prints the tables at the end, and each round's figures on standard error. A row that fails does not stop the rest.
 fn run_rows(arguments: &Paths, rows: &[Row], seconds: u32) -> Result<(), Error> {
-    let (contest, systems) = (&arguments.contest, arguments.contest.systems());
+    let (contest, mut systems) = (&arguments.contest, arguments.contest.systems());
+    systems.extend(arguments.nats.iter().flat_map(|program| system::nats(program)));
     let mut volumes = Vec::new();
     for number in (1..=BROKER_COUNT).filter(|_| arguments.volumes) {
         let path = contest.site.new_file(&format!("volume-{number}"))?;
@@ -103,7 +107,7 @@ impl Paths {
             let new_column = || Column::new(system, index, site, &self.client);
             let mut column = new_column();
             eprintln!("{} warms up", system.name);
-            if system.is_ours() {
+            if system.is_ours() || system.is_nats() {
                 let row = Row(Path::Brokers, Load::Bulk);
                 column.run(&mut clusters, row, FIRST_WRITES_SECONDS).map_err(during)?;
                 columns.push(column);

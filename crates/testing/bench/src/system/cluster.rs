@@ -1,13 +1,15 @@
 //! A system that runs with three brokers on this machine.
 //!
 //! Thalweg has three controllers, three brokers, a coordinator, two gateways behind an edge, and a third behind an edge of its own for TLS.
-//! Kafka has three processes, each both broker and controller.
+//! Kafka has three processes, each both broker and controller. NATS has three too.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
+
+use serde_json::json;
 
 use super::process::{Process, START_SECONDS_MAX, free_addresses};
 use super::thalweg::{Listeners, Services};
@@ -32,7 +34,7 @@ pub(crate) struct Cluster {
     edge: Edge,
 }
 
-/// Where clients connect. Apache Kafka has no edge, so there these are a broker's Kafka listeners.
+/// Where clients connect. Only Thalweg has an edge, so elsewhere these are a broker's listeners.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Edge {
     pub(crate) kafka: SocketAddr,
@@ -61,8 +63,9 @@ impl Cluster {
         let Plan { nodes, brokers, gateways, edge } = match &system.server {
             Server::Thalweg { program, settings } => Plan::thalweg(site, program, settings)?,
             Server::Kafka { jars } => Plan::kafka(site, jars)?,
+            Server::Nats { program, is_flushing } => Plan::nats(site, program, *is_flushing)?,
         };
-        let edge = edge.expect("both plans have one");
+        let edge = edge.expect("every plan has one");
         let mut cluster = Self { processes: Vec::new(), brokers, gateways, edge };
         for (name, command) in nodes {
             let process = Process::spawn(command, site.file(&format!("{name}.log")))?;
@@ -70,7 +73,12 @@ impl Cluster {
         }
         let logs = site.file("*.log").display().to_string();
         let not_ready = || Error::NotReady(system.name, START_SECONDS_MAX, logs.clone());
-        cluster.retry(|cluster| cluster.is_formed().then_some(()).ok_or_else(not_ready))?;
+        cluster.retry(|cluster| {
+            // The client of NATS waits for the rest.
+            let is_open = || cluster.brokers.iter().all(|it| TcpStream::connect(it).is_ok());
+            let is_ready = if system.is_nats() { is_open() } else { cluster.is_formed() };
+            is_ready.then_some(()).ok_or_else(not_ready)
+        })?;
         Ok(cluster)
     }
 
@@ -208,6 +216,29 @@ impl Plan {
             let node = apache_kafka::Node { id, broker, controller, tls, voters, data };
             plan.nodes.push((name, node.prepare(jars, site)?));
             plan.brokers.push(broker);
+        }
+        Ok(plan)
+    }
+
+    fn nats(site: &Site, program: &Path, is_flushing: bool) -> Result<Self, Error> {
+        let addresses = free_addresses::<{ 2 * BROKER_COUNT }>()?;
+        let (brokers, peers) = addresses.split_at(BROKER_COUNT);
+        let edge = Some(Edge { kafka: brokers[0], grpc: brokers[0], tls: brokers[0] });
+        let mut plan = Self { edge, brokers: brokers.to_vec(), ..Self::default() };
+        let routes: Vec<_> = peers.iter().map(|peer| format!("nats://{peer}")).collect();
+        for (number, (broker, peer)) in (1..).zip(brokers.iter().zip(peers)) {
+            let name = format!("nats-{number}");
+            let mut jetstream = json!({ "store_dir": site.data_of_broker(number) });
+            if is_flushing {
+                jetstream["sync_interval"] = "always".into();
+            }
+            let cluster = json!({ "name": "bench", "listen": peer, "routes": routes });
+            let settings = json!({ "server_name": name, "listen": broker, "jetstream": jetstream, "cluster": cluster });
+            let file = site.file(&format!("{name}.json"));
+            std::fs::write(&file, format!("{settings:#}"))?;
+            let mut command = Command::new(program);
+            command.arg("--config").arg(file);
+            plan.nodes.push((name, command));
         }
         Ok(plan)
     }

@@ -32,6 +32,7 @@ impl Running {
                 command.envs(thalweg::variables(settings));
                 command
             }
+            Server::Nats { .. } => unreachable!("NATS runs only as a cluster"),
             Server::Kafka { jars } => {
                 let [broker, controller, _] = addresses;
                 apache_kafka::Node {

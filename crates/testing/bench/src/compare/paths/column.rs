@@ -34,6 +34,7 @@ const ROLES: [(&str, Figure); 3] = [
 pub(super) struct Column<'a> {
     pub(super) name: &'static str,
     is_ours: bool,
+    is_nats: bool,
     is_flushing: bool,
     /// An index, because Kafka's two columns share a cluster.
     cluster: usize,
@@ -56,6 +57,7 @@ impl<'a> Column<'a> {
         Self {
             name: system.name,
             is_ours: system.is_ours(),
+            is_nats: system.is_nats(),
             is_flushing: false,
             cluster,
             site,
@@ -71,7 +73,10 @@ impl<'a> Column<'a> {
         Self { name: "flushing Kafka", is_flushing: true, ..self }
     }
 
-    pub(super) fn takes(&self, Row(_, load): Row) -> bool {
+    pub(super) fn takes(&self, Row(path, load): Row) -> bool {
+        if self.is_nats {
+            return path != Path::GrpcTls && load != Load::Backlog && !load.is_live();
+        }
         !self.is_flushing || load != Load::Backlog
     }
 
@@ -92,6 +97,9 @@ impl<'a> Column<'a> {
         seconds: f64,
     ) -> Result<[Readings; 2], Error> {
         let cluster = &mut clusters[self.cluster];
+        if self.is_nats {
+            return Ok(self.measure(cluster, row, &self.topic(), seconds)?.1);
+        }
         if matches!(row, Row(_, Load::Backlog)) {
             if !self.has_backlog {
                 cluster.make_topic(BACKLOG, PARTITIONS, &[])?;
@@ -147,7 +155,9 @@ impl<'a> Column<'a> {
             self.run_client(cluster, row, topic, seconds, RUN_RECORDS_MAX)?;
         let (after, roles_after) = sample();
         // With a replica out of sync, the cluster would have done less work.
-        cluster.leaders(topic)?;
+        if !self.is_nats {
+            cluster.leaders(topic)?;
+        }
         let cost = |before: Cpu, after: Cpu| (after.serving - before.serving) * 1e6 / records;
         let mut main = vec![
             (Figure::new("records/s", 0), records / seconds),
@@ -168,7 +178,7 @@ impl<'a> Column<'a> {
             details.extend(
                 (0..ROLES.len()).map(|at| (ROLES[at].1, cost(roles_before[at], roles_after[at]))),
             );
-        } else {
+        } else if !self.is_nats {
             details.push((
                 Figure::new("% of CPU in the JIT compiler", 0),
                 after.compiler_share_since(before) * 100.0,
@@ -197,7 +207,8 @@ impl<'a> Column<'a> {
             Path::Brokers => ("kafka", cluster.address()),
         };
         let mut command = Command::new(self.client);
-        command.args(["-api", if self.is_ours { api } else { "kafka" }, "-topic", topic]);
+        let other = if self.is_nats { "nats" } else { "kafka" };
+        command.args(["-api", if self.is_ours { api } else { other }, "-topic", topic]);
         command.args([format!("-address={address}"), format!("-partitions={}", load.partitions())]);
         command.args([format!("-seconds={seconds}"), format!("-records-max={records_max}")]);
         command.args(load.arguments());
