@@ -32,25 +32,25 @@ channel, pool = grpc.insecure_channel(address, OPTIONS), ThreadPoolExecutor(16)
 producer, consumer = producer_pb2_grpc.ProducerStub(channel), consumer_pb2_grpc.ConsumerStub(channel)
 
 
-def persist(attempt: Callable[[], object]) -> object:
+def persist(attempt: Callable[[int], object]) -> object:
     """gRPC retries by itself, but not beyond a deadline, and not in the middle of a stream."""
-    for failures in itertools.count(1):
+    for tries in itertools.count(1):
         try:
-            return attempt()
+            return attempt(tries)
         except grpc.RpcError as error:
             # A proxy that loses its gateway breaks the call off. Only the server's errors have this metadata.
             is_cut_off = error.code().name in ("INTERNAL", "CANCELLED", "UNKNOWN") and all(it.key != "thalweg-error" for it in error.trailing_metadata() or ())
             if error.code().name not in ("UNAVAILABLE", "DEADLINE_EXCEEDED") and not is_cut_off:
                 sys.exit(error.details())
-            # At a fixed pause, the repeats alone could keep a busy cluster too slow for their deadline.
-            time.sleep(random.uniform(0, min(0.2 * failures**2, 5)))
+            # The pause grows, and so does the deadline of a write. Otherwise the repeats could keep a busy cluster too slow for ever.
+            time.sleep(random.uniform(0, min(0.2 * tries**2, 5)))
 
 
 def write(line: bytes) -> None:
     number, _, text = line.strip().partition(b"=")
     request = p.ProduceRequest(topic=topic, request_id=number.decode(), records={"records": [{"key": number, "value": text}]})
     timeout = float(os.getenv("DEADLINE_SECONDS", "10"))
-    persist(lambda: producer.Produce(request, timeout=timeout) if number else sys.exit(f"{line!r} has no number"))
+    persist(lambda tries: producer.Produce(request, timeout=timeout * tries) if number else sys.exit(f"{line!r} has no number"))
 
 
 def work(start: c.SubscribeStart) -> None:
@@ -82,5 +82,5 @@ def export(request: c.ReadRequest) -> None:
 
 start = c.SubscribeStart(group_id=f"{topic}-workers", topics=[topic], offset_reset=c.OFFSET_RESET_EARLIEST, paced=True, concurrency=16)
 whole = c.ReadRequest(topic=topic)
-roles = {"write": lambda: list(pool.map(write, filter(bytes.strip, sys.stdin.buffer))), "work": lambda: work(start), "export": lambda: export(whole)}
+roles = {"write": lambda _: list(pool.map(write, filter(bytes.strip, sys.stdin.buffer))), "work": lambda _: work(start), "export": lambda _: export(whole)}
 persist(roles.get(role) or sys.exit(f"there is no role {role}"))

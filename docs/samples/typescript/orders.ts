@@ -20,15 +20,15 @@ function fail(message: string): never {
 }
 
 // Connect has no retry policy, and reports a broken connection with several codes. Only the server's errors have this metadata.
-async function persist(attempt: () => Promise<unknown>): Promise<unknown> {
-  for (let failures = 1; ; failures++) {
+async function persist(attempt: (tries: number) => Promise<unknown>): Promise<unknown> {
+  for (let tries = 1; ; tries++) {
     try {
-      return await attempt();
+      return await attempt(tries);
     } catch (error) {
       if (!(error instanceof ConnectError)) throw error;
       if (error.metadata.has("thalweg-error") && ![Code.Unavailable, Code.DeadlineExceeded].includes(error.code)) fail(error.rawMessage);
-      // At a fixed pause, the repeats alone could keep a busy cluster too slow for their deadline.
-      await setTimeout(Math.random() * Math.min(200 * failures ** 2, 5000));
+      // The pause grows, and so does the deadline of a write. Otherwise the repeats could keep a busy cluster too slow for ever.
+      await setTimeout(Math.random() * Math.min(200 * tries ** 2, 5000));
     }
   }
 }
@@ -41,7 +41,7 @@ async function write(): Promise<unknown> {
       const [requestId, ...rest] = line.trim().split("=");
       const records = [{ key: Buffer.from(requestId), value: Buffer.from(rest.join("=")) }];
       if (!requestId && rest.length) fail(`${line} has no number`);
-      if (requestId) await persist(() => producer.produce({ topic, requestId, payload: { case: "records", value: { records } } }, { timeoutMs }));
+      if (requestId) await persist((tries) => producer.produce({ topic, requestId, payload: { case: "records", value: { records } } }, { timeoutMs: timeoutMs * tries }));
     }
   };
   return Promise.all(Array.from({ length: 16 }, writer));

@@ -52,18 +52,18 @@ func main() {
 }
 
 // gRPC retries by itself, but not beyond a deadline, and not in the middle of a stream.
-func persist(attempt func() error) {
-	failures := 0
-	for err := attempt(); err != nil && err != io.EOF; err = attempt() {
+func persist(attempt func(tries int) error) {
+	tries := 1
+	for err := attempt(tries); err != nil && err != io.EOF; err = attempt(tries) {
 		// A proxy that loses its gateway breaks the call off. Only the server's errors have details.
 		code, isBare := status.Code(err), len(status.Convert(err).Details()) == 0
 		isCutOff := isBare && (code == codes.Internal || code == codes.Canceled || code == codes.Unknown)
 		if code != codes.Unavailable && code != codes.DeadlineExceeded && !isCutOff {
 			log.Fatal(err)
 		}
-		// At a fixed pause, the repeats alone could keep a busy cluster too slow for their deadline.
-		failures++
-		time.Sleep(rand.N(time.Duration(min(200*failures*failures, 5000)) * time.Millisecond))
+		// The pause grows, and so does the deadline of a write. Otherwise the repeats could keep a busy cluster too slow for ever.
+		time.Sleep(rand.N(time.Duration(min(200*tries*tries, 5000)) * time.Millisecond))
+		tries++
 	}
 }
 
@@ -81,8 +81,8 @@ func write(channel *grpc.ClientConn, topic string) {
 		request := &p.ProduceRequest{Topic: topic, RequestId: number, Payload: &p.ProduceRequest_Records{Records: records}}
 		turns <- true
 		go func() {
-			persist(func() error {
-				ctx, cancel := context.WithTimeout(context.Background(), deadline)
+			persist(func(tries int) error {
+				ctx, cancel := context.WithTimeout(context.Background(), deadline*time.Duration(tries))
 				defer cancel()
 				_, err := p.NewProducerClient(channel).Produce(ctx, request)
 				return err
@@ -101,7 +101,7 @@ func write(channel *grpc.ClientConn, topic string) {
 func work(channel *grpc.ClientConn, topic string) {
 	start := &c.SubscribeStart{GroupId: topic + "-workers", Topics: []string{topic},
 		OffsetReset: c.OffsetReset_OFFSET_RESET_EARLIEST, Paced: true, Concurrency: threads}
-	persist(func() error {
+	persist(func(int) error {
 		stream, err := c.NewConsumerClient(channel).Subscribe(context.Background())
 		if err != nil {
 			return err
@@ -136,7 +136,7 @@ func work(channel *grpc.ClientConn, topic string) {
 
 func export(channel *grpc.ClientConn, topic string) {
 	request := &c.ReadRequest{Topic: topic}
-	persist(func() error {
+	persist(func(int) error {
 		stream, err := c.NewConsumerClient(channel).Read(context.Background(), request)
 		if err != nil {
 			return err

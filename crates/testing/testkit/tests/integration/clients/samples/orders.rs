@@ -16,7 +16,7 @@ use thalweg_testkit::{
 
 use super::{LANGUAGES, run, stored};
 
-/// Under this load, it is too short for many calls.
+/// Under this load, it is too short for many first tries.
 const DEADLINE_SECONDS: &str = "0.25";
 
 const ORDERS_AT_ONCE: usize = 16;
@@ -155,6 +155,32 @@ fn store_once(test: &str, rounds: usize) {
         let mut export = orders(language, "export", cluster.grpc(1), test).expect("it was there");
         assert_eq!(sorted(&finish(&mut export, b"").expect_success()), all, "{language}");
     }
+}
+
+/// The gateway is killed while the broker holds back its responses.
+#[test]
+fn callers_that_share_a_stream_store_each_order_once() {
+    const TEST: &str = "a shared stream";
+    let Some(mut write) = sample_program("go", "shared-stream", TEST) else { return };
+    let Some(mut cluster) = Cluster::start(TEST, &Shape::new(1, 1, 1).direct()) else { return };
+    run(&cluster, &["topic", "create", "orders", "--partitions", "3"]);
+    write.args([&cluster.grpc(1).to_string(), "orders"]);
+    let mut writer = Running::start(write.stdin(Stdio::piped()).stderr(Stdio::null()));
+    let all: Vec<_> = (1_000..1_600).map(|number| format!("{number}=order {number}")).collect();
+    let mut input = writer.0.stdin.take().expect("a pipe");
+    writeln!(input, "{}", all[0]).expect("the writer runs");
+    wait_until("the first order is stored", || stored(&cluster, "orders").len() == 1);
+    cluster.pause(Party::Broker(1));
+    writeln!(input, "{}", all[1..].join("\n")).expect("the writer runs");
+    drop(input);
+    wait_until("many orders are under way", || {
+        cluster.metric(Party::Gateway(1), "thalweg_gateway_produced_records_total") > 100.0
+    });
+    cluster.kill(Party::Gateway(1));
+    cluster.resume(Party::Broker(1));
+    cluster.restart(Party::Gateway(1));
+    assert!(writer.0.wait().is_ok_and(|status| status.success()));
+    assert_eq!(stored(&cluster, "orders"), all);
 }
 
 #[test]
