@@ -13,6 +13,7 @@ import traceback
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from queue import SimpleQueue
+from typing import Any
 
 import grpc
 from thalweg.consumer.v1 import consumer_pb2 as c, consumer_pb2_grpc
@@ -32,7 +33,7 @@ channel, pool = grpc.insecure_channel(address, OPTIONS), ThreadPoolExecutor(16)
 producer, consumer = producer_pb2_grpc.ProducerStub(channel), consumer_pb2_grpc.ConsumerStub(channel)
 
 
-def persist(attempt: Callable[[int], object]) -> object:
+def persist(attempt: Callable[[int], Any]) -> Any:
     """gRPC retries by itself, but not beyond a deadline, and not in the middle of a stream."""
     for tries in itertools.count(1):
         try:
