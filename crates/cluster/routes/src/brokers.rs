@@ -69,6 +69,8 @@ pub struct RoutedOptions {
     pub rack: Option<String>,
     /// Limit on the unanswered batches of all producers. One broker's batches may use half of what the other brokers leave free.
     pub append_bytes_max: usize,
+    /// A partition's appends always take the same link, and a broker reads each on one core.
+    pub links_per_broker: u32,
     /// Limit on the records that calls of [`BrokerPort::fetch`] have gathered and not returned yet.
     pub gathered_bytes_max: Option<usize>,
     /// Limit on the records that are kept for the next fetch.
@@ -86,6 +88,7 @@ impl Default for RoutedOptions {
             dialer: Dialer::default(),
             rack: None,
             append_bytes_max: 256 * 1024 * 1024,
+            links_per_broker: 1,
             gathered_bytes_max: None,
             kept_bytes_max: 64 << 20,
             drain_time_max: Duration::from_secs(1),

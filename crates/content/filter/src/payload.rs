@@ -16,6 +16,11 @@ pub trait Schemas: Send + Sync {
         part: Part,
         framed: &Framed<'_>,
     ) -> Option<Result<Decoded, String>>;
+
+    /// For bytes that name no schema. `None` unless the topic names one for them.
+    fn decode_plain(&self, _topic: &str, _: Part, _: &[u8]) -> Option<Result<Decoded, String>> {
+        None
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,7 +63,10 @@ impl Decoders {
     ) -> Option<Result<Decoded, String>> {
         let (schemas, bytes) = (self.schemas.as_ref()?, bytes_of(part, record)?);
         let headers = record.headers.clone().map(|header| (header.key, header.value));
-        schemas.decode(&self.topic, part, &Framed::of(part, bytes, headers)?)
+        match Framed::of(part, bytes, headers) {
+            Some(framed) => schemas.decode(&self.topic, part, &framed),
+            None => schemas.decode_plain(&self.topic, part, bytes),
+        }
     }
 }
 

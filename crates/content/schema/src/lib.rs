@@ -183,6 +183,24 @@ impl Schema {
         }
     }
 
+    /// Decodes Protobuf as its own libraries write it, with nothing in front. `message` is as for
+    /// [`encode`](Self::encode).
+    pub fn decode_plain(&self, data: &[u8], message: Option<&str>) -> Result<String, Mismatch> {
+        self.protobuf()?.decode_plain(data, message)
+    }
+
+    /// The reverse of [`decode_plain`](Self::decode_plain).
+    pub fn encode_plain(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, Mismatch> {
+        self.protobuf()?.encode_plain(json.trim_start_matches('\u{feff}'), message)
+    }
+
+    fn protobuf(&self) -> Result<&protobuf::Schema, Mismatch> {
+        match &self.0 {
+            Parsed::Protobuf(schema) => Ok(schema),
+            _ => Err(Mismatch("the schema is not Protobuf".to_owned())),
+        }
+    }
+
     /// The reverse of [`decode`](Self::decode). `message` names a Protobuf message other than the file's first.
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, Mismatch> {
         let json = json.trim_start_matches('\u{feff}');

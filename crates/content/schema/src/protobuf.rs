@@ -110,6 +110,24 @@ impl Schema {
         decode::record(&self.types, data)
     }
 
+    pub(crate) fn decode_plain(
+        &self,
+        data: &[u8],
+        message: Option<&str>,
+    ) -> Result<String, Mismatch> {
+        let (message, _) = encode::choose(&self.types, message).map_err(Mismatch)?;
+        decode::decode(&self.types, message, data, crate::limits::decoded_bytes_max(data))
+    }
+
+    pub(crate) fn encode_plain(
+        &self,
+        json: &str,
+        message: Option<&str>,
+    ) -> Result<Vec<u8>, Mismatch> {
+        let (message, _) = encode::choose(&self.types, message).map_err(Mismatch)?;
+        encode::body(&self.types, message, json)
+    }
+
     pub(crate) fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, Mismatch> {
         encode::record(&self.types, json, message)
     }

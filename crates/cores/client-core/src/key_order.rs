@@ -45,6 +45,8 @@ pub struct KeyOrder<T> {
     /// First in their lanes, and to be retried or not due yet.
     timed: BTreeSet<(Moment, Offset)>,
     finished: Finished,
+    /// Whether `finished` is kept up.
+    commits: bool,
     /// The offset after the last record that was pushed.
     end: Offset,
     size_bytes: usize,
@@ -104,9 +106,15 @@ impl<T: Clone> KeyOrder<T> {
             ready: BTreeSet::new(),
             timed: BTreeSet::new(),
             finished: Finished::decode(committed, metadata),
+            commits: true,
             end: committed,
             size_bytes: 0,
         }
+    }
+
+    /// For an owner that works out by itself what to commit, and has no metadata that could fill up.
+    pub fn without_commits(order: Order) -> Self {
+        Self { commits: false, ..Self::new(order, 0, Offset::ZERO, "") }
     }
 
     /// Adds the next record, unless it is known or was finished by an earlier owner.
@@ -195,7 +203,9 @@ impl<T: Clone> KeyOrder<T> {
         self.leave_lane(ticket.offset);
         self.entries.remove(&ticket.offset);
         self.size_bytes -= size_bytes;
-        self.finished.insert(from, behind(ticket.offset));
+        if self.commits {
+            self.finished.insert(from, behind(ticket.offset));
+        }
         true
     }
 
@@ -216,6 +226,30 @@ impl<T: Clone> KeyOrder<T> {
         (entry.failures, entry.due) = (failures, Some(due));
         self.offer(ticket.offset);
         self.entries.get_mut(&ticket.offset).map(|entry| &mut entry.item)
+    }
+
+    /// Forgets the records from `offset` on, so that they can be pushed again.
+    pub fn forget_from(&mut self, offset: Offset) {
+        let forgotten = self.entries.split_off(&offset);
+        self.size_bytes -= forgotten.values().map(|entry| entry.size_bytes).sum::<usize>();
+        self.ready.retain(|it| *it < offset);
+        self.timed.retain(|(_, it)| *it < offset);
+        self.tails.clear();
+        for (own, entry) in &mut self.entries {
+            entry.follower.take_if(|follower| *follower >= offset);
+            self.tails.extend(entry.lane.map(|lane| (lane, *own)));
+        }
+        self.end = self.end.min(offset);
+    }
+
+    /// How many records may run, and were never tried.
+    pub fn ready_count(&self) -> usize {
+        self.ready.len()
+    }
+
+    /// The first record that may run, and was never tried.
+    pub fn first_ready(&self) -> Option<Offset> {
+        self.ready.first().copied()
     }
 
     /// The offset to commit, and its metadata.

@@ -5,6 +5,7 @@ mod calls;
 mod cleanup;
 mod first_uses;
 mod orphans;
+mod resets;
 mod table;
 
 use std::collections::BTreeMap;
@@ -38,6 +39,7 @@ pub struct Groups {
     waiting: BTreeMap<Token, GroupId>,
     cleanup: Cleanup,
     orphans: Orphans,
+    resets: resets::Resets,
     /// The number of rebalances since this core was created.
     rebalances: u64,
 }
@@ -65,6 +67,7 @@ impl Groups {
             waiting: BTreeMap::new(),
             cleanup: Cleanup::default(),
             orphans: Orphans::default(),
+            resets: resets::Resets::default(),
             rebalances: 0,
         }
     }

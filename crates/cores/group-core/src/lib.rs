@@ -35,6 +35,7 @@
 //! | what do those two protocols share? | `membership.rs` |
 //! | what is stored of a share group, and who may change it? | `share.rs`, `share/share_partitions.rs` |
 //! | what happens to the members of a gateway that is gone? | `groups/orphans.rs` |
+//! | how is a running group reset? | `groups/resets.rs` |
 //! | how does a request reach its group, and what if there is none? | `groups/calls.rs` |
 //! | what is refused for its size? | `config.rs` |
 //! | how do classic members compute an assignment? | `classic.rs` in `client-core` |

@@ -39,7 +39,7 @@ pub use remote_log::{BackupConfig, TieringConfig};
 pub(crate) use remote_log::{
     REMOTE_STORAGE_CONFIG, check_buckets, check_tiering, is_tiered_by_default,
 };
-pub use topic::TopicConfig;
+pub use topic::{PlainProtobuf, TopicConfig};
 pub use topic::{clock_jump_grace_ms, delete_grace_ms, kafka_acks};
 pub use unknown::Hint;
 

@@ -103,7 +103,7 @@ impl Transactions {
         let ids: Vec<TransactionalId> = self.table.iter().map(|(id, _)| id.clone()).collect();
         for id in ids {
             let Some(Entry { transaction, .. }) = self.table.remove(&id) else { continue };
-            let due = self.due_of(&transaction, now);
+            let due = self.due_of(&id, &transaction, now);
             self.table.put(id.clone(), Entry::new(transaction, due));
             self.order_markers(&mut step, &id);
         }
@@ -229,7 +229,7 @@ impl Transactions {
             Some(entry) if [entry.transaction.state, transaction.state] == [State::Ongoing; 2] => {
                 entry.due
             }
-            _ => self.due_of(&transaction, step.now),
+            _ => self.due_of(id, &transaction, step.now),
         };
         step.effects
             .records

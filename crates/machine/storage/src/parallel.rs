@@ -21,7 +21,15 @@ pub(crate) fn in_parallel<T: Sync, R: Send>(
     workers: usize,
     work: impl Fn(&T) -> R + Sync,
 ) -> io::Result<Vec<R>> {
-    let share = items.len().div_ceil(workers.max(1)).max(SHARE_MIN);
+    in_shares(items, items.len().div_ceil(workers.max(1)).max(SHARE_MIN), work)
+}
+
+/// The same with a thread for each `share` items.
+pub(crate) fn in_shares<T: Sync, R: Send>(
+    items: &[T],
+    share: usize,
+    work: impl Fn(&T) -> R + Sync,
+) -> io::Result<Vec<R>> {
     if items.len() <= share {
         return Ok(items.iter().map(work).collect());
     }

@@ -101,6 +101,7 @@ impl Composition for Gateway {
             dialer: controllers.dialer(),
             rack: rack(settings),
             append_bytes_max: shares.appends,
+            links_per_broker: links_per_broker(),
             gathered_bytes_max: Some(shares.gathered),
             kept_bytes_max: shares.kept,
             ..RoutedOptions::default()
@@ -324,6 +325,12 @@ pub(super) async fn serve(
         ..GatewayOptions::default()
     };
     Ok(thalweg_gateway::Gateway::serve_on(listener, options, parts).await?)
+}
+
+/// More links mean smaller frames, so there are only as many as the gateway's cores can fill.
+fn links_per_broker() -> u32 {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    (cores / 4).clamp(1, 4) as u32
 }
 
 #[cfg(test)]

@@ -112,7 +112,8 @@ impl proto::consumer_server::Consumer for ConsumerService {
     ) -> Result<Response<Self::SubscribeStream>, Status> {
         streams::open(request, |request, context, room| {
             streams::spawn(WAITING_MAX, |to| {
-                subscribe::subscribe(Arc::clone(&self.0), request.into_inner(), context, room, to)
+                let (shared, registry) = (Arc::clone(&self.0), Arc::clone(&self.1));
+                subscribe::subscribe(shared, registry, request.into_inner(), context, room, to)
             })
         })
         .await

@@ -17,7 +17,7 @@ use thalweg_types::{CompressionType, ErrorCode, LeaderEpoch, Offset};
 
 use crate::convert;
 
-pub(crate) use matching::{Matching, SLICE_TIME, Scanned};
+pub(crate) use matching::{Matching, Purpose, SLICE_TIME, Scanned};
 pub(crate) use thalweg_client_core::Hidden;
 pub(crate) use transcode::{Limits, Transcoded, Transcoder};
 

@@ -12,6 +12,7 @@ mod failure;
 pub(crate) mod fuzzing;
 mod identity;
 mod order;
+pub(crate) mod own;
 mod plan;
 mod repeats;
 mod request;

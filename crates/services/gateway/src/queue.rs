@@ -118,7 +118,7 @@ async fn settle(
     let group = allowed_group(shared, context, &request.group_id)?;
     let mut pending_acks = PendingAcks::new(shared, shared.rights(context)?, request.settlements);
     let ack_results = acknowledge(shared, &group, pending_acks.take_valid()).await;
-    Ok(proto::SettleResponse { results: pending_acks.results(ack_results) })
+    Ok(proto::SettleResponse { results: pending_acks.results(shared, &group, ack_results).await })
 }
 
 /// Sends acknowledgements to their leaders, and acquires nothing.

@@ -3,6 +3,13 @@
 use crate::agreed_time::AgreedTime;
 use crate::time::{Moment, Timestamp};
 
+/// The member epoch of an OffsetCommit that resets a running group. It means nothing in Kafka's
+/// protocol.
+pub const RESETTING_EPOCH: i32 = i32::MIN;
+
+/// Begins the transactional ids that gateways make up for the `finish` of their subscribers.
+pub const FINISH_ID_PREFIX: &str = "__finish/";
+
 /// Identifies one call from its arrival to its answer. The host never gives a core the same token twice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);

@@ -26,7 +26,7 @@ use crate::calls::{ProduceCall, Produced};
 use crate::errors;
 use crate::target::Target;
 use lanes::{LaneId, Lanes, Leader, NewBatch, Plan, Ticket, Verdict};
-use link::LinkId;
+use link::{LinkId, Way};
 
 /// Longest batch, with its transactional id, that a broker reads: its request also has a topic's name and some numbers. One that is longer would end the stream, and
 /// with it everybody's batches under way.
@@ -46,6 +46,7 @@ pub(super) struct Appends {
 struct Shared {
     feed: Feed,
     nodes: Arc<Nodes>,
+    links_per_broker: u32,
     lanes: Mutex<Lanes>,
     /// Wakes the planner.
     plan: Notify,
@@ -60,8 +61,13 @@ struct Waiting<'a> {
 impl Appends {
     pub(super) fn start(feed: Feed, nodes: Arc<Nodes>, options: &RoutedOptions) -> Self {
         let lanes = Lanes::new(options.append_bytes_max, options.drain_time_max);
-        let shared =
-            Arc::new(Shared { feed, nodes, lanes: Mutex::new(lanes), plan: Notify::new() });
+        let shared = Arc::new(Shared {
+            feed,
+            nodes,
+            links_per_broker: options.links_per_broker.max(1),
+            lanes: Mutex::new(lanes),
+            plan: Notify::new(),
+        });
         let planner =
             tokio::spawn(essential("the task that routes appends", planner(Arc::clone(&shared))));
         Self { shared, planner }
@@ -131,7 +137,7 @@ impl Appends {
         request: proto::AppendRequest,
     ) -> Result<oneshot::Receiver<Verdict>, Error> {
         self.shared.with(|lanes| {
-            let link = self.shared.link(lanes, node, image)?;
+            let link = self.shared.link(lanes, Way { node, stripe: 0 }, image)?;
             Ok(lanes.send_once(link, request))
         })
     }
@@ -170,34 +176,34 @@ impl Shared {
             }
         };
         let now = Instant::now();
+        // A broker leads every n-th partition, so the remainder of an index could always be the same.
+        let scattered = lanes.target(id)?.at.partition.0.unsigned_abs().wrapping_mul(0x9e37_79b9);
+        let stripe = (scattered >> 16) % self.links_per_broker;
         match lanes.plan(id, leader, now) {
             Plan::Wait(until) => until,
-            Plan::Send(leader) => match self.link(lanes, leader.node, image) {
-                Ok(link) => {
-                    lanes.dispatch(id, link, leader);
-                    None
+            Plan::Send(leader) => {
+                match self.link(lanes, Way { node: leader.node, stripe }, image) {
+                    Ok(link) => {
+                        lanes.dispatch(id, link, leader);
+                        None
+                    }
+                    Err(error) => {
+                        lanes.cannot_send(id, leader, error, now);
+                        None
+                    }
                 }
-                Err(error) => {
-                    lanes.cannot_send(id, leader, error, now);
-                    None
-                }
-            },
+            }
         }
     }
 
     /// The link to a node, made if there is none.
-    fn link(
-        self: &Arc<Self>,
-        lanes: &mut Lanes,
-        node: NodeId,
-        image: &Image,
-    ) -> Result<LinkId, Error> {
-        let index = image.position().index;
-        if let Some(link) = lanes.confirmed_link(node, index) {
+    fn link(self: &Arc<Self>, lanes: &mut Lanes, way: Way, image: &Image) -> Result<LinkId, Error> {
+        let (node, index) = (way.node, image.position().index);
+        if let Some(link) = lanes.confirmed_link(way, index) {
             return Ok(link);
         }
         let (endpoint, client) = self.nodes.appends(image, node)?;
-        if let Some(link) = lanes.link_to(node, &endpoint) {
+        if let Some(link) = lanes.link_to(way, &endpoint) {
             lanes.confirm_link(link, index);
             return Ok(link);
         }
@@ -206,7 +212,7 @@ impl Shared {
             let running = carrying::run(Arc::clone(self), id, address, client);
             self.nodes.runtime.spawn(critical("an append stream", running)).abort_handle()
         };
-        Ok(lanes.open_link(node, endpoint, start))
+        Ok(lanes.open_link(way, endpoint, start))
     }
 
     /// Retires links to addresses that the metadata does not name any more.

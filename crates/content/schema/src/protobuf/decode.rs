@@ -74,7 +74,7 @@ fn declares_all_fields(message: &Message, mut body: &[u8]) -> bool {
     std::iter::from_fn(|| wire::take(&mut body).ok()).all(|(it, _)| message.numbered(it).is_some())
 }
 
-fn decode(
+pub(super) fn decode(
     types: &Types,
     message: &Message,
     body: &[u8],

@@ -23,19 +23,25 @@ pub(super) fn record(types: &Types, json: &str, name: Option<&str>) -> Result<Ve
     if places::follows_map(types, &indexes) {
         return Err(Mismatch(places::refusal(&message.name)));
     }
-    let json = Json::parse(json).map_err(Mismatch)?;
     let mut out = Vec::new();
     let indexes = if indexes == [0] { &[] } else { &indexes[..] };
     for number in [indexes.len()].iter().chain(indexes) {
         wire::put_value(&mut out, Value::Varint(wire::zigzag(*number as i64)));
     }
-    let body = Encoder(types).message(message, &json);
-    out.extend(body.map_err(|fault| fault.of(types.short_name(message)))?);
+    out.extend(body(types, message, json)?);
     Ok(out)
 }
 
+pub(super) fn body(types: &Types, message: &Message, json: &str) -> Result<Vec<u8>, Mismatch> {
+    let json = Json::parse(json).map_err(Mismatch)?;
+    Encoder(types).message(message, &json).map_err(|fault| fault.of(types.short_name(message)))
+}
+
 /// A full name is preferred to a name without the package, which is preferred to the end of a name.
-fn choose<'a>(types: &'a Types, name: Option<&str>) -> Result<(&'a Message, Vec<usize>), String> {
+pub(super) fn choose<'a>(
+    types: &'a Types,
+    name: Option<&str>,
+) -> Result<(&'a Message, Vec<usize>), String> {
     let Some(name) = name.map(|it| it.trim_start_matches('.')) else {
         let first = types.roots.first().ok_or("the schema has no message")?;
         return Ok((&types.messages[*first], vec![0]));

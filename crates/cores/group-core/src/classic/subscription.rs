@@ -45,6 +45,11 @@ impl Group {
         self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }
 
+    /// Kafka Streams brings its own assignor.
+    pub(crate) fn runs_streams(&self) -> bool {
+        self.protocol.as_deref() == Some("stream")
+    }
+
     /// The topics of this generation, as far as the members' metadata shows them.
     pub(crate) fn subscribed_topics(&self) -> impl Iterator<Item = &TopicName> {
         self.subscribed.iter().flatten()

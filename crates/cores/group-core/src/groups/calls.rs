@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_types::coordination::RESETTING_EPOCH;
 use thalweg_types::{ErrorCode, GroupId};
 
 use super::{AnyGroup, Groups};
@@ -131,6 +132,9 @@ impl Groups {
         step: &mut Step<'_>,
         commit: &CommitOffsets,
     ) -> Vec<TopicErrors> {
+        if commit.generation_or_epoch == RESETTING_EPOCH && check_size(step, commit).is_ok() {
+            return self.reset(step, commit);
+        }
         match self.check_commit(step, commit) {
             Ok(()) => self.offsets.commit(step, commit),
             Err(ErrorCode::StaleMemberEpoch) if self.is_harmless_late_commit(step, commit) => {
@@ -154,6 +158,7 @@ impl Groups {
 
     fn check_commit(&mut self, step: &Step<'_>, commit: &CommitOffsets) -> Result<(), ErrorCode> {
         check_size(step, commit)?;
+        self.resets.check(step, commit)?;
         match self.groups.get_mut(&commit.group) {
             Some(group) => group.check_commit(step, commit),
             // A commit without a generation needs no group.
@@ -194,6 +199,7 @@ impl Groups {
         if let Some(AnyGroup::Share(_)) = self.groups.get(&commit.group) {
             return Err(ErrorCode::GroupIdNotFound);
         }
+        self.resets.check(step, commit)?;
         // Older producers name no member. They rely on one transactional id per input partition.
         if commit.generation_or_epoch < 0 && commit.member.is_empty() && commit.instance.is_none() {
             return Ok(());

@@ -156,6 +156,11 @@ pub(super) const TOPIC: &[Definition] = configs! {
     "thalweg.durability" String Some("fsync"), Allowed::OneOf(DURABILITIES), ["thalweg.durability"], Dynamic,
         "A record is committed once all in-sync replicas have it on disk (fsync) or in memory \
          (replicated).";
+    "thalweg.protobuf.key" String Some(""), Allowed::Any, [], Dynamic,
+        "Like thalweg.protobuf.value, for keys.";
+    "thalweg.protobuf.value" String Some(""), Allowed::Any, [], Dynamic,
+        "SUBJECT or SUBJECT#MESSAGE. Values without a schema id are Protobuf of that subject's \
+         latest version, by default of its first message.";
     "thalweg.schema.check" List Some(""), Allowed::Among(&["key", "value"]), [], Dynamic,
         "Non-null keys or values must carry a schema id from the subject TOPIC-key or \
          TOPIC-value.";

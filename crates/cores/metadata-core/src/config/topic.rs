@@ -19,6 +19,8 @@ pub struct TopicConfig {
     pub cleanup_compact: bool,
     /// `thalweg.schema.check` contains `key`, and `value`.
     pub checks_schemas: [bool; 2],
+    /// `thalweg.protobuf.key` and `thalweg.protobuf.value`.
+    pub plain_protobuf: [Option<PlainProtobuf>; 2],
     /// `compression.type`; `None` keeps what the producer chose.
     pub compression_type: Option<CompressionType>,
     /// The level for `compression_type`; `None` is the codec's default, or there is no level.
@@ -47,6 +49,22 @@ pub struct TopicConfig {
     pub timestamp_type: TimestampType,
 }
 
+/// The schema of keys or values that name none themselves.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PlainProtobuf {
+    pub subject: String,
+    /// `None`: the first of the file.
+    pub message: Option<String>,
+}
+
+impl PlainProtobuf {
+    fn parse(text: &str) -> Option<Self> {
+        let (subject, message) = text.rsplit_once('#').unwrap_or((text, ""));
+        let given = |text: &str| Some(text.trim().to_owned()).filter(|it| !it.is_empty());
+        Some(Self { subject: given(subject)?, message: given(message) })
+    }
+}
+
 impl TopicConfig {
     /// Of `topic` as it holds on `broker`; an unknown topic has the defaults.
     pub fn resolve(
@@ -67,6 +85,8 @@ impl TopicConfig {
             cleanup_delete: !is_kept && list(&policy).any(|item| item == "delete"),
             cleanup_compact: !is_kept && list(&policy).any(|item| item == "compact"),
             checks_schemas: ["key", "value"].map(|part| list(&checked).any(|item| item == part)),
+            plain_protobuf: ["thalweg.protobuf.key", "thalweg.protobuf.value"]
+                .map(|name| PlainProtobuf::parse(&values.text(name))),
             compression_type,
             compression_level: values.compression_level(compression_type),
             delete_retention_ms: values.number("delete.retention.ms"),

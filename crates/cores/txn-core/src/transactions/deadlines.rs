@@ -1,5 +1,6 @@
 //! Deadlines: transactions time out (X8), failed markers are retried, idle ids expire and calls stop waiting.
 
+use thalweg_types::coordination::FINISH_ID_PREFIX;
 use thalweg_types::{Moment, TransactionalId};
 
 use super::{Step, Transactions};
@@ -9,6 +10,9 @@ use crate::transaction::{AbortCause, State, Transaction};
 
 /// Ids of each kind that one step looks at. The rest stay due, and calls are served in between.
 const DUE_IDS_MAX: usize = 1_000;
+
+/// A subscriber's id ends with its member, and a gateway that still needs it asks for it again.
+const FINISH_ID_EXPIRATION_MS: u64 = 5 * 60_000;
 
 impl Transactions {
     pub(super) fn meet_deadlines(&mut self, step: &mut Step) {
@@ -42,18 +46,25 @@ impl Transactions {
     }
 
     /// The deadline that follows from the stored times.
-    pub(super) fn due_of(&self, transaction: &Transaction, now: Now) -> Option<Moment> {
+    pub(super) fn due_of(
+        &self,
+        id: &TransactionalId,
+        transaction: &Transaction,
+        now: Now,
+    ) -> Option<Moment> {
+        let mut expiration_ms = self.config.id_expiration_ms;
+        if id.as_str().starts_with(FINISH_ID_PREFIX) {
+            expiration_ms = expiration_ms.min(FINISH_ID_EXPIRATION_MS);
+        }
         match transaction.state {
             State::Ongoing => {
                 let timeout_ms = u64::try_from(transaction.timeout_ms).unwrap_or(0);
                 Some(after(now.wall.ms_since(transaction.started_at), timeout_ms, now))
             }
             State::Prepare(_) => None,
-            State::Empty | State::Complete(_) => Some(after(
-                now.agreed.ms_since(transaction.updated_at),
-                self.config.id_expiration_ms,
-                now,
-            )),
+            State::Empty | State::Complete(_) => {
+                Some(after(now.agreed.ms_since(transaction.updated_at), expiration_ms, now))
+            }
         }
     }
 }

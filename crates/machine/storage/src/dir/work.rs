@@ -17,7 +17,7 @@ use crate::checkpoint::Growing;
 use crate::error::{StorageError, WriteError};
 use crate::journal::PREWRITE_BYTES;
 use crate::log::{Log, UnderWay, Unsynced};
-use crate::parallel::in_parallel;
+use crate::parallel::{in_parallel, in_shares};
 use crate::segment::Segment;
 
 /// A pass that writes less for each log than this costs more for opening and syncing files than for what it writes.
@@ -25,6 +25,9 @@ const WORTHWHILE_BYTES: u64 = 256 << 10;
 
 /// With fewer logs, a pass is cheap whatever it writes. More are written in groups of this size.
 pub(super) const FEW_LOGS: usize = 64;
+
+/// So many unwritten bytes are worth a further thread.
+const WORKER_BYTES: u64 = 32 << 20;
 
 /// What the segment writer remembers from one pass to the next.
 #[derive(Debug, Default)]
@@ -198,9 +201,14 @@ impl Inner {
     /// Brings the segments of these logs up to date, each with its own outcome, in their order.
     fn write_segments(&self, logs: &[Arc<Log>]) -> io::Result<Vec<Result<(), WriteError>>> {
         if logs.len() < FEW_LOGS {
-            // These shares are large, so one or two threads keep the disk busy.
-            let workers = self.workers().min(logs.len().div_ceil(FEW_LOGS / 2));
-            return in_parallel(logs, workers, |log| log.write_behind());
+            // These shares are large, so one or two threads keep most disks busy. But a thread
+            // copies less than a fast disk takes, so a large backlog gets one for each core, up to
+            // four.
+            let backlog = self.shared.tail_budget.unwritten_bytes() as u64 / WORKER_BYTES;
+            let spare = self.workers() / 4;
+            let workers = logs.len().div_ceil(FEW_LOGS / 2).max(spare.min(backlog as usize));
+            let share = logs.len().div_ceil(workers.clamp(1, self.workers()));
+            return in_shares(logs, share.max(1), |log| log.write_behind());
         }
         let mut outcomes = Vec::with_capacity(logs.len());
         for group in logs.chunks(FEW_LOGS) {

@@ -168,7 +168,8 @@ async fn record_of(
     letter: &Letter,
 ) -> Result<Option<(Record, DecodedRecord)>, Failure> {
     let Some(record) = letter.job(server).await? else { return Ok(None) };
-    let request = DecodeRecordsRequest { records: vec![record.clone()], ..Default::default() };
+    let request =
+        DecodeRecordsRequest { records: vec![record.clone()], topic: letter.origin.topic.clone() };
     // Without a registry, the bytes are all there is to show.
     let decoded = server.registry().decode_records(request).await.ok();
     Ok(Some((record, decoded.and_then(|it| it.into_inner().records.pop()).unwrap_or_default())))

@@ -41,10 +41,15 @@ pub(super) async fn check(run: &Run<'_>) -> Result<(), Problem> {
 async fn create(run: &Run<'_>, name: &str) -> Result<(), Fault> {
     let request = ResetGroupOffsetsRequest {
         group_id: name.to_owned(),
-        scopes: vec![ResetScope { topic: name.to_owned(), partitions: Vec::new() }],
+        scopes: vec![ResetScope {
+            topic: name.to_owned(),
+            partitions: Vec::new(),
+            offsets: Vec::new(),
+        }],
         to: Some(To::Earliest(true)),
         dry_run: false,
         share_group: true,
+        running: false,
     };
     let response = run.gateway.admin().reset_group_offsets(request).await?.into_inner();
     response.partitions.into_iter().try_for_each(|partition| Fault::check(partition.error))

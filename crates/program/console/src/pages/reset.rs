@@ -9,8 +9,6 @@ use thalweg_notation::StartAt;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::reset_group_offsets_request::To;
 use thalweg_proto::common::v1::ErrorDetail;
-use thalweg_proto::consumer::v1::{CommitRequest, OffsetToCommit};
-use thalweg_rpc::Error;
 
 use super::preview::{self, Basis, EDITOR_ID, Preview};
 use super::{Changed, group};
@@ -26,8 +24,6 @@ const PARTLY_HIDDEN: &str =
     "permissions hide some topics of this group, so it cannot be reset as a whole";
 const ENTER_TOPIC: &str = "Enter a topic to reset only that one.";
 
-const PARTITIONS_PER_COMMIT: usize = 1000;
-
 type Row = proto::ResetPartition;
 
 /// The offsets of the logs in which the group has not committed yet, by topic and partition.
@@ -39,13 +35,12 @@ struct Reset<'a> {
     /// Empty: every partition with a committed offset.
     topics: Vec<String>,
     to: To,
+    running: bool,
 }
 
 pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let preview = match visit.text("to").trim() {
-        "" => Ok(
-            html! { p.quiet { "Nothing changes until you confirm the preview. The group must have no members." } },
-        ),
+        "" => Ok(html! { p.quiet { "Nothing changes until you confirm the preview." } }),
         _ => preview(visit).await,
     };
     let problem = preview.as_ref().err().cloned();
@@ -82,6 +77,10 @@ fn form(visit: &Visit, id: &str) -> Html {
             (widgets::hidden("group", id)) (widgets::way_back(visit))
             (widgets::field(visit, "to", "To: earliest, latest, an offset, a time, or a shift", "earliest, 1h, 2026-01-31, -100"))
             (widgets::field(visit, "topic", "Topic", "all that it has read"))
+            label.check {
+                input type="checkbox" name="running" value="yes" checked[!visit.text("running").is_empty()];
+                "Also while it runs"
+            }
             button { "Preview" }
         }
     }
@@ -105,6 +104,9 @@ async fn preview(visit: &Visit) -> Result<Html, Problem> {
     let effect = html! {
         h2 { "Preview" }
         (effects(&rows, &logs, Problem::check))
+        @if reset.running {
+            p.effect { "Its members join again, and repeat what they have not committed." }
+        }
         @if left_out > 0 {
             p.effect {
                 "The group has no offset to shift in " (text::counted(left_out, "other partition"))
@@ -113,7 +115,10 @@ async fn preview(visit: &Visit) -> Result<Html, Problem> {
         }
         (preview::with_offsets(rows.iter().map(|row| row.error.is_none().then_some(row.offset))))
     };
-    let values = Route::Reset.of_group(reset.group).with("topic", visit.text("topic"));
+    let values = Route::Reset
+        .of_group(reset.group)
+        .with("topic", visit.text("topic"))
+        .with("running", visit.text("running"));
     let preview = Preview {
         effect,
         values: values.with("to", reset.position()),
@@ -216,7 +221,8 @@ impl<'a> Reset<'a> {
     fn of(visit: &'a Visit) -> Result<Self, Problem> {
         let topic = Some(visit.text("topic").trim()).filter(|topic| !topic.is_empty());
         let topics = topic.into_iter().map(str::to_owned).collect();
-        Ok(Self { group: visit.required("group")?, topics, to: parse(visit.text("to").trim())? })
+        let (to, running) = (parse(visit.text("to").trim())?, !visit.text("running").is_empty());
+        Ok(Self { group: visit.required("group")?, topics, to, running })
     }
 
     /// The new offsets as of now. `None` if the gateway would reset only the topics that the user can see.
@@ -278,45 +284,15 @@ impl<'a> Reset<'a> {
                 moving.push(row);
             }
         }
-        let is_queue = match group::lag(visit, self.group).await {
-            Err(problem) if problem.status == StatusCode::NOT_FOUND => false,
-            lag => lag?.r#type() == proto::GroupType::Share,
-        };
-        if is_queue {
-            for row in moving {
-                row.error = self.move_queue(visit, row).await;
-            }
-        } else {
-            for chunk in moving.chunks_mut(PARTITIONS_PER_COMMIT) {
-                self.commit(visit, chunk).await;
-            }
+        let offsets = moving.iter().map(|row| ((row.topic.clone(), row.partition), row.offset));
+        let scopes = proto::ResetScope::of_offsets(offsets);
+        if !scopes.is_empty() {
+            let request = self.request(scopes, To::Given(true), false);
+            let done = visit.gateway.admin().reset_group_offsets(request).await?.into_inner();
+            // Both are sorted.
+            moving.into_iter().zip(done.partitions).for_each(|(row, done)| *row = done);
         }
         Ok(rows)
-    }
-
-    async fn commit(&self, visit: &Visit, rows: &mut [&mut Row]) {
-        let mut request = CommitRequest { group_id: self.group.to_owned(), ..Default::default() };
-        for row in rows.iter() {
-            let (topic, partition, offset) = (row.topic.clone(), row.partition, row.offset);
-            request.offsets.push(OffsetToCommit { topic, partition, offset, ..Default::default() });
-        }
-        let errors: Vec<_> = match visit.gateway.consumer().commit(request).await {
-            Ok(done) => done.into_inner().partitions.into_iter().map(|it| it.error).collect(),
-            Err(status) => vec![Some(Error::from(status).to_detail()); rows.len()],
-        };
-        for (row, error) in rows.iter_mut().zip(errors) {
-            row.error = error;
-        }
-    }
-
-    /// A queue takes no commits, and a reset has only one offset for all of its partitions.
-    async fn move_queue(&self, visit: &Visit, row: &Row) -> Option<ErrorDetail> {
-        let scope = proto::ResetScope { topic: row.topic.clone(), partitions: vec![row.partition] };
-        let request = self.request(vec![scope], To::Offset(row.offset), false);
-        match visit.gateway.admin().reset_group_offsets(request).await {
-            Ok(done) => done.into_inner().partitions.pop().and_then(|it| it.error),
-            Err(status) => Some(Error::from(status).to_detail()),
-        }
     }
 
     async fn trial(
@@ -325,7 +301,7 @@ impl<'a> Reset<'a> {
         to: To,
     ) -> Result<proto::ResetGroupOffsetsResponse, Problem> {
         let scope =
-            |topic: &String| proto::ResetScope { topic: topic.clone(), partitions: Vec::new() };
+            |topic: &String| proto::ResetScope { topic: topic.clone(), ..Default::default() };
         let request = self.request(self.topics.iter().map(scope).collect(), to, true);
         Ok(visit.gateway.admin().reset_group_offsets(request).await?.into_inner())
     }
@@ -336,8 +312,15 @@ impl<'a> Reset<'a> {
         to: To,
         dry_run: bool,
     ) -> proto::ResetGroupOffsetsRequest {
-        let (group_id, to) = (self.group.to_owned(), Some(to));
-        proto::ResetGroupOffsetsRequest { group_id, scopes, to, dry_run, share_group: false }
+        let (group_id, to, running) = (self.group.to_owned(), Some(to), self.running);
+        proto::ResetGroupOffsetsRequest {
+            group_id,
+            scopes,
+            to,
+            dry_run,
+            running,
+            share_group: false,
+        }
     }
 
     /// A relative time is converted to a fixed time, so that the reset does what its preview showed.
@@ -348,12 +331,14 @@ impl<'a> Reset<'a> {
             To::Offset(offset) => offset.to_string(),
             To::TimestampMs(ms) => format!("@{ms}"),
             To::Shift(by) => format!("{by:+}"),
+            To::Given(_) => String::new(),
         }
     }
 
     fn command(&self) -> Command {
         let command =
             Command::new("group reset").operand(self.group).options("--topic", &self.topics);
+        let command = if self.running { command.flag("--running") } else { command };
         match self.to {
             To::Shift(by) => command.option("--shift", by),
             _ => command.option("--to", self.position()),
@@ -387,7 +372,8 @@ mod tests {
     #[test]
     fn the_confirmed_position_is_the_previewed_one() {
         for text in ["Earliest", "end", "100", "+100", "-100", "+0", "1h", "2026-01-31"] {
-            let reset = Reset { group: "g", topics: Vec::new(), to: parse(text).unwrap() };
+            let reset =
+                Reset { group: "g", topics: Vec::new(), to: parse(text).unwrap(), running: false };
             assert_eq!(parse(&reset.position()), Ok(reset.to), "{text}");
         }
         assert_eq!((parse("100"), parse("+100")), (Ok(To::Offset(100)), Ok(To::Shift(100))));

@@ -16,14 +16,12 @@ pub(super) struct Encoding([Option<EncodeJsonRequest>; 2]);
 
 impl Encoding {
     pub(super) fn of(query: &mut Query, topic: &str) -> Result<Self, Problem> {
-        let request = |given: String, part: &str, message| {
+        let request = |given: String, is_key, message| {
             let numbered = given.rsplit_once(':').and_then(|it| Some((it.0, it.1.parse().ok()?)));
             let (subject, version) = numbered.unwrap_or((&given, -1));
-            let subject = match subject {
-                "" | "true" => format!("{topic}-{part}"),
-                named => named.to_owned(),
-            };
-            EncodeJsonRequest { subject, version, message, json: Vec::new() }
+            let subject = if subject == "true" { "" } else { subject }.to_owned();
+            let topic = topic.to_owned();
+            EncodeJsonRequest { subject, version, message, json: Vec::new(), topic, is_key }
         };
         let mut given = |name| Ok::<_, Problem>(query.text(name)?.filter(|it| it != "false"));
         let (key, value) = (given("encode_key")?, given("encode")?);
@@ -32,8 +30,8 @@ impl Encoding {
             return Err(Problem::input("the parameter message needs the parameter encode"));
         }
         Ok(Self([
-            key.map(|given| request(given, "key", String::new())),
-            value.map(|given| request(given, "value", message.unwrap_or_default())),
+            key.map(|given| request(given, true, String::new())),
+            value.map(|given| request(given, false, message.unwrap_or_default())),
         ]))
     }
 

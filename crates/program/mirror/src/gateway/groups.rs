@@ -53,10 +53,12 @@ pub(super) async fn commit(
                 scopes: vec![admin::ResetScope {
                     topic: at.topic.to_string(),
                     partitions: vec![at.partition.0],
+                    offsets: Vec::new(),
                 }],
                 to: Some(To::Offset(start.offset.0)),
                 dry_run: false,
                 share_group: true,
+                running: false,
             };
             let reset = target.call(target.admin().reset_group_offsets(request)).await?;
             reset.partitions.into_iter().try_for_each(|partition| refusal(partition.error))?;

@@ -26,7 +26,7 @@ const GROUPS_MAX: usize = 100;
 /// Topics in one reset.
 const SCOPES_MAX: usize = 1_000;
 /// Partitions named in one reset.
-const SCOPE_PARTITIONS_MAX: usize = 10_000;
+const SCOPE_PARTITIONS_MAX: usize = 100_000;
 /// Coordinators asked at the same time.
 const CALLS_IN_FLIGHT_MAX: usize = 8;
 
@@ -162,8 +162,8 @@ pub(super) async fn reset(
 fn checked_target(to: Option<To>) -> Result<To, Error> {
     let wrong = match to {
         None => "one of earliest, latest, timestamp_ms, shift or offset is required".to_owned(),
-        Some(To::Earliest(false) | To::Latest(false)) => {
-            "earliest and latest can only be true".to_owned()
+        Some(To::Earliest(false) | To::Latest(false) | To::Given(false)) => {
+            "earliest, latest and given can only be true".to_owned()
         }
         Some(To::TimestampMs(ms @ ..0)) => format!("timestamp_ms must not be negative: {ms}"),
         Some(To::Offset(offset @ ..0)) => format!("offset must not be negative: {offset}"),

@@ -25,13 +25,14 @@ pub(super) async fn commit(
     context: &CallContext,
 ) -> Result<proto::CommitResponse, Error> {
     let group = group_id(&request.group_id)?;
-    let order: Vec<Name> =
-        request.offsets.iter().map(|one| (one.topic.clone(), one.partition)).collect();
+    let order: Vec<_> =
+        request.offsets.iter().map(|it| ((it.topic.clone(), it.partition), it.offset)).collect();
     let (member, positions) = check_commit(request.member, request.offsets)?;
     let client = non_member(context);
     let mut results =
         offsets::commit(shared, group, client, member, positions, context.deadline).await?;
-    let answer = |name: Name| proto::CommittedPartition {
+    let answer = |(name, offset): (Name, i64)| proto::CommittedPartition {
+        offset,
         error: results.remove(&name).and_then(Result::err).map(|error| error.to_detail()),
         topic: name.0,
         partition: name.1,

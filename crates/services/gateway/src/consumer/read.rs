@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_metadata_core::access::QuotaKind::{ConsumerBytes, RequestTime};
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::{Cursor, OffsetQuery, TopicShape};
 use thalweg_rpc::{CallContext, Error};
@@ -21,7 +20,7 @@ use super::reader::{
     Terms, Track,
 };
 use crate::convert;
-use crate::decode::Form;
+use crate::decode::{Form, Purpose};
 use crate::registry::Registry;
 use crate::room::ResponseRoom;
 use crate::shared::{OWN_CHANGE_WAIT_MAX, Shared, unknown_topic};
@@ -89,7 +88,7 @@ async fn open(
         fetch::bytes_or("partition_max_bytes", request.partition_max_bytes, u32::MAX)? as usize;
     let isolation = convert::isolation_level(request.isolation_level)?;
     let terms = Terms {
-        matcher: Matcher::of(request.filter, false, registry, context)?,
+        matcher: Matcher::of(request.filter, Purpose::Reading, registry, context)?,
         survey: if request.follow { Survey::AndFollow } else { Survey::AndStop },
         ..Terms::new(Form::Records, isolation, convert::rack(request.rack)?, max_bytes as usize)
     };
@@ -303,15 +302,7 @@ impl Read<'_> {
 
     fn pace(&mut self, pieces: &[Piece], cursor: &str) {
         let record_bytes: usize = pieces.iter().map(|piece| piece.bytes).sum();
-        // The response is charged as it leaves. A filter also pays for the records that it has passed over, and for its time.
-        if let Some(account) =
-            self.room.account.as_ref().filter(|_| self.reader.terms.matcher.is_some())
-        {
-            let read_bytes: usize = pieces.iter().map(|piece| piece.scanned.bytes).sum();
-            account.charge(ConsumerBytes, read_bytes.saturating_sub(record_bytes));
-            account.charge_time(pieces.iter().map(|piece| piece.scanned.time).sum());
-            self.reader.pause(account.owed(RequestTime));
-        }
+        self.reader.charge_filter(pieces);
         // Without a pause, each single new record of a topic with thousands of partitions would come with kilobytes of cursor.
         let is_at_end = |piece: &Piece| piece.answer.next_offset >= piece.answer.last_stable_offset;
         let is_swamped = cursor.len() > record_bytes.max(SHORT_CURSOR_BYTES_MAX);

@@ -26,12 +26,14 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use indexmap::IndexMap;
+use thalweg_metadata_core::access::QuotaKind::{ConsumerBytes, RequestTime};
 use thalweg_routes::{OffsetQuery, Position, TopicShape};
 use thalweg_rpc::Error;
 use thalweg_rpc::unsent::{MessageMemory, Share};
 use thalweg_types::{Caller, IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 use tokio::time::{Instant, sleep, sleep_until};
 
+pub(super) use crate::decode::Purpose;
 use crate::decode::{Form, Limits, RECORD_OVERHEAD_BYTES, SLICE_TIME};
 use crate::room::ResponseRoom;
 use crate::shared::{Shared, unknown_topic};
@@ -463,6 +465,18 @@ impl Reader {
         }
         self.hands.release();
         Ok((!pieces.is_empty()).then_some(Cut { pieces, lease }))
+    }
+
+    /// A message is charged as it leaves. A filter also pays for the records that it has passed over,
+    /// and for its time.
+    pub(super) fn charge_filter(&mut self, pieces: &[Piece]) {
+        let account = self.hands.room.account.as_ref().filter(|_| self.terms.matcher.is_some());
+        let Some(account) = account else { return };
+        let sum = |bytes: fn(&Piece) -> usize| pieces.iter().map(bytes).sum::<usize>();
+        account
+            .charge(ConsumerBytes, sum(|it| it.scanned.bytes).saturating_sub(sum(|it| it.bytes)));
+        account.charge_time(pieces.iter().map(|piece| piece.scanned.time).sum());
+        self.fetches.pause(account.owed(RequestTime));
     }
 
     /// A match that has to wait for its memory is fetched again. The records that the filter has passed on its way there are not.

@@ -13,7 +13,9 @@
 mod assigned;
 mod commits;
 mod driver;
+mod finishes;
 mod holding;
+mod keys;
 mod membership;
 mod options;
 mod session;
@@ -27,13 +29,14 @@ use std::sync::Arc;
 use futures_util::Stream;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
-use tokio::time::timeout;
+use thalweg_types::ErrorCode;
 use tonic::Status;
 
 use super::credit::Credit;
 use super::messages;
-use super::reader::{Reader, Terms};
-use crate::drain::LAST_COMMIT_WAIT_MAX;
+use super::reader::{Matcher, Purpose, Reader, Terms};
+use crate::producer::own::OwnProducer;
+use crate::registry::Registry;
 use crate::room::ResponseRoom;
 use crate::shared::{Shared, stopping_error};
 use crate::streams::{self, interrupted};
@@ -48,6 +51,7 @@ type Messages = messages::Messages<proto::SubscribeResponse>;
 /// The member leaves when the stream ends, however it ends.
 pub(super) async fn subscribe(
     shared: Arc<Shared>,
+    registry: Arc<Registry>,
     mut requests: impl Stream<Item = Result<proto::SubscribeRequest, Status>> + Unpin,
     context: CallContext,
     room: ResponseRoom,
@@ -63,6 +67,7 @@ pub(super) async fn subscribe(
         context.client_id.as_str().clone_into(&mut start.client_id);
     }
     let credit = Credit::new(start.credit_bytes)?;
+    let matcher = Matcher::of(start.filter.clone(), Purpose::Work, &registry, &context)?;
     let options = Options::from_wire(start, Arc::clone(&context.caller))?;
     options.check_rights(shared.rights(&context)?)?;
     let terms =
@@ -70,22 +75,27 @@ pub(super) async fn subscribe(
     let mut reader = Reader::new(
         &shared,
         &context.caller,
-        room,
-        Terms { is_paced: options.is_paced, is_member: true, ..terms },
+        room.clone(),
+        Terms { matcher, is_paced: options.is_paced, is_member: true, ..terms },
     );
     // A stream that does not fit even without partitions is refused before it joins.
     reader.add(std::iter::empty())?;
     let draining = shared.drain.enter().ok_or_else(stopping_error)?;
     let holding = Holding::begin(shared.session.as_ref())?;
     let membership = Membership::start(Arc::clone(&shared), options.joining(&holding));
-    let group = options.group.clone();
+    if let Some(member) = &options.resumes {
+        let (shared, caller) = (Arc::clone(&shared), Arc::clone(&context.caller));
+        tokio::spawn(
+            OwnProducer::new(shared, caller, &options.group, member.as_str()).end_abandoned(),
+        );
+    }
     let mut session = SubscribeSession::new(
         Arc::clone(&shared),
         options,
         membership,
         Arc::clone(&holding),
         credit,
-        reader,
+        (reader, room),
     );
     let result = tokio::select! {
         result = interrupted(&shared, &context, &messages) => result,
@@ -94,16 +104,13 @@ pub(super) async fn subscribe(
         result = session.run(&mut requests, &messages, &draining) => result,
     };
     // Commit once more, so that the client's last acknowledgements are not lost.
-    match timeout(LAST_COMMIT_WAIT_MAX, session.commit_last()).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(group, %error, "subscriber's final offset commit failed"),
-        Err(_) => tracing::debug!(group, "subscriber's final offset commit timed out"),
-    }
+    let is_abandoned = !result.as_ref().is_err_and(|it| it.code == ErrorCode::BrokerNotAvailable);
+    let committed = session.commit_last(is_abandoned).await;
     let membership = session.into_membership();
     if draining.has_successor() && result == Err(stopping_error()) {
         membership.hand_over().await;
     } else {
         membership.leave().await;
     }
-    result
+    result.and(committed)
 }

@@ -19,8 +19,17 @@ pub(crate) type Parts = [Option<Result<Decoded, String>>; 2];
 pub(crate) struct Matching {
     pub(crate) filter: Arc<Filter>,
     pub(crate) decoders: Decoders,
-    /// Whether the keys and values of the matches are decoded too.
-    pub(crate) decodes: bool,
+    pub(crate) purpose: Purpose,
+}
+
+/// What the matches are for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Reading,
+    /// Their keys and values are decoded too.
+    Showing,
+    /// A record for which the filter has no result matches, or a group would skip work in silence.
+    Work,
 }
 
 /// The work that went into some records, and what was learnt besides.
@@ -69,7 +78,7 @@ impl Matching {
             Err(reason) => {
                 scanned.undecided_count += 1;
                 scanned.undecided_reason.get_or_insert_with(|| reason.to_string());
-                Verdict::No
+                if self.purpose == Purpose::Work { Verdict::Yes } else { Verdict::No }
             }
         }
     }

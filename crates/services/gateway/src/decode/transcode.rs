@@ -186,7 +186,8 @@ impl Transcoder {
 
     fn fill(&mut self, taken: &mut Transcoded, limits: Limits) -> Result<(), BatchError> {
         let partition = self.partition.0.into();
-        let (decoding, mut decoded) = (self.matching.clone().filter(|it| it.decodes), Vec::new());
+        let (decoding, mut decoded) =
+            (self.matching.clone().filter(|it| it.purpose == super::Purpose::Showing), Vec::new());
         let filled = self.read_while(|record, header| {
             let mut bytes = taken.bytes + charged_bytes(record);
             let bytes_max = if taken.bytes == 0 { limits.first_bytes } else { limits.bytes };

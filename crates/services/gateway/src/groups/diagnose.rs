@@ -11,6 +11,7 @@ use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::Error;
 use tokio::time::{Instant, sleep_until};
 
+use super::abandoned::Abandoned;
 use super::offsets::{self, UNFINISHED_NOTE};
 use super::{describe, lag};
 use crate::call::Call;
@@ -30,9 +31,13 @@ struct Watched {
     unsettled_looks: u32,
     /// The number of rebalances that began.
     changes: u32,
+    /// The number of members that have gone, including those that no sample has seen.
+    departures: u32,
     time: Duration,
     /// At the end: the committed offsets that were noted as those of unfinished records.
     unfinished: BTreeMap<Name, i64>,
+    /// The same for those at which a subscriber has gone.
+    abandoned: BTreeMap<Name, Abandoned>,
 }
 
 pub(crate) async fn diagnose(
@@ -54,8 +59,9 @@ pub(crate) async fn diagnose(
     }
     watched.last = lag::lag_with_holders(call, group, true).await?;
     (watched.time, watched.changes) = (start.elapsed(), changes.count);
+    watched.departures = changes.departures;
     if watched.last.r#type() != proto::GroupType::Share {
-        watched.unfinished = unfinished(call, group).await?;
+        read_notes(call, group, &mut watched).await?;
     }
     let diagnoses = rules::judge(&watched);
     Ok(proto::DiagnoseGroupResponse {
@@ -67,13 +73,16 @@ pub(crate) async fn diagnose(
     })
 }
 
-async fn unfinished(call: &Call, group: &str) -> Result<BTreeMap<Name, i64>, Error> {
-    let committed = offsets::all_starts(call, group).await?.kept;
-    let noted = committed.into_iter().filter_map(|(name, kept)| {
-        let position = kept.ok()??;
-        (position.metadata == UNFINISHED_NOTE).then_some((name, position.offset))
-    });
-    Ok(noted.collect())
+async fn read_notes(call: &Call, group: &str, watched: &mut Watched) -> Result<(), Error> {
+    for (name, kept) in offsets::all_starts(call, group).await?.kept {
+        let Ok(Some(position)) = kept else { continue };
+        if let Some(abandoned) = Abandoned::parse(&position.metadata) {
+            watched.abandoned.insert(name, abandoned);
+        } else if position.metadata == UNFINISHED_NOTE {
+            watched.unfinished.insert(name, position.offset);
+        }
+    }
+    Ok(())
 }
 
 fn is_unsettled(group: &proto::GroupDescription) -> bool {
@@ -92,6 +101,7 @@ struct Changes {
     before: Option<proto::GroupDescription>,
     is_moving: bool,
     count: u32,
+    departures: u32,
 }
 
 impl Changes {
@@ -105,6 +115,11 @@ impl Changes {
             };
             let (old, new) = (shares(before), shares(&now));
             let has_cause = before.group_epoch != now.group_epoch || !old.keys().eq(new.keys());
+            let gone_count = old.keys().filter(|id| !new.contains_key(*id)).count() as i32;
+            // A member that joins and leaves between two samples raises the epoch twice.
+            let seen_count = 2 * gone_count + new.len() as i32 - old.len() as i32;
+            let unseen_count = (now.group_epoch() - before.group_epoch() - seen_count).max(0) / 2;
+            self.departures += (gone_count + unseen_count).unsigned_abs();
             let has_moved = old != new;
             self.count += u32::from(has_cause || (has_moved && !self.is_moving));
             self.is_moving = has_cause || has_moved;

@@ -1,7 +1,8 @@
-//! Resets the offsets of a group without members.
+//! Resets the offsets of a group.
 //!
-//! The gateway first checks that the group is empty, so that an error can name the members. The coordinator checks again with the commit,
-//! so if a member joins in between, the commit fails and changes nothing.
+//! Unless the group may be running, the gateway first checks that it is empty, so that an error can
+//! name the members. The coordinator checks again with the commit, so if a member joins in between,
+//! the commit fails and changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +11,7 @@ use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::OffsetQuery;
 use thalweg_rpc::Error;
 use thalweg_types::access::Operation::{Describe, Read};
+use thalweg_types::coordination::RESETTING_EPOCH;
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, Timestamp};
 
 use super::lag::{Ends, ends};
@@ -33,11 +35,12 @@ pub(crate) async fn reset(
     request: proto::ResetGroupOffsetsRequest,
     to: To,
 ) -> Result<proto::ResetGroupOffsetsResponse, Error> {
-    let proto::ResetGroupOffsetsRequest { group_id, scopes, dry_run, share_group, .. } = request;
+    let proto::ResetGroupOffsetsRequest { group_id, scopes, dry_run, share_group, running, .. } =
+        request;
     let group = group_id.as_str();
     let rights = call.rights()?;
     scopes.iter().try_for_each(|scope| rights.check(Read.on_topic(&scope.topic)))?;
-    let is_share_group = match check_empty(call, group).await? {
+    let is_share_group = match check_members(call, group, running).await? {
         proto::GroupType::Share => true,
         _ if !share_group => false,
         proto::GroupType::Unspecified => true,
@@ -59,18 +62,18 @@ pub(crate) async fn reset(
     let count = committed.len();
     committed.retain(|(topic, _), _| rights.allows(Describe.on_topic(topic)));
     let filtered = Some(scopes.is_empty() && committed.len() < count);
-    let names = if scopes.is_empty() {
-        committed.keys().cloned().collect()
+    let names = if scopes.is_empty() && !matches!(to, To::Given(_)) {
+        committed.keys().map(|name| (name.clone(), to)).collect()
     } else {
-        in_scope(call, scopes)?
+        in_scope(call, scopes, to)?
     };
     let previous = |name: &Name| match committed.get(name) {
         Some(Ok(Some(position))) => Some(position.offset),
         _ => None,
     };
-    let near = names.iter().map(|name| (name.clone(), previous(name).unwrap_or(0))).collect();
+    let near = names.keys().map(|name| (name.clone(), previous(name).unwrap_or(0))).collect();
     let ends = ends(call, near).await;
-    let rows = names.into_iter().map(|name| {
+    let rows = names.into_iter().map(|(name, to)| {
         let (ends, previous) = (ends.get(&name), previous(&name));
         async move {
             let target = target(call, &name, to, previous, ends).await;
@@ -82,21 +85,29 @@ pub(crate) async fn reset(
     let rows: Vec<_> = rows.collect();
     let mut partitions: Vec<_> = stream::iter(rows).buffered(LOOKUPS_IN_FLIGHT_MAX).collect().await;
     if !dry_run {
-        commit(call, group, is_share_group, &mut partitions).await?;
+        commit(call, group, is_share_group, running, &mut partitions).await?;
     }
     Ok(proto::ResetGroupOffsetsResponse { partitions, filtered })
 }
 
-/// Checks that the group has no members, and returns its type. A group that does not exist passes, so offsets can be set in advance.
-async fn check_empty(call: &Call, group: &str) -> Result<proto::GroupType, Error> {
-    let (group_type, members) = match describe::describe(call, group).await {
-        Ok(description) => (description.r#type(), description.members),
+/// Checks that the group's members allow a reset, and returns its type. A group that does not exist
+/// passes, so offsets can be set in advance.
+async fn check_members(call: &Call, group: &str, running: bool) -> Result<proto::GroupType, Error> {
+    let (group_type, assignor, members) = match describe::describe(call, group).await {
+        Ok(description) => (description.r#type(), description.assignor, description.members),
         Err(error) if error.code == ErrorCode::GroupIdNotFound => {
             return describe::check_name(call, group).map(|()| proto::GroupType::Unspecified);
         }
         Err(error) => return Err(error),
     };
-    if members.is_empty() {
+    let obstacle = match group_type {
+        proto::GroupType::Share => Some("a queue"),
+        _ if group_type == proto::GroupType::Streams || assignor == "stream" => {
+            Some("Kafka Streams")
+        }
+        _ => None,
+    };
+    if members.is_empty() || running && obstacle.is_none() {
         return Ok(group_type);
     }
     let named = members
@@ -108,12 +119,34 @@ async fn check_empty(call: &Call, group: &str) -> Result<proto::GroupType, Error
     let and_more = if more > 0 { format!(" and {more} more") } else { String::new() };
     let (group, count, named) = (describe::what(group), members.len(), named.join(", "));
     let (noun, them) = if count == 1 { ("member", "it") } else { ("members", "them") };
-    let message = format!("{group} has {count} {noun} ({named}{and_more}): stop {them} first");
+    let advice = match obstacle {
+        Some(obstacle) => format!(", because {obstacle} cannot be reset while it runs"),
+        None => ", or reset it while it runs (--running)".to_owned(),
+    };
+    let message =
+        format!("{group} has {count} {noun} ({named}{and_more}): stop {them} first{advice}");
     Err(Error::new(ErrorCode::NonEmptyGroup, message).not_applied())
 }
 
-fn in_scope(call: &Call, scopes: Vec<proto::ResetScope>) -> Result<BTreeSet<Name>, Error> {
-    let mut names = BTreeSet::new();
+/// Each partition with where it goes.
+fn in_scope(
+    call: &Call,
+    scopes: Vec<proto::ResetScope>,
+    to: To,
+) -> Result<BTreeMap<Name, To>, Error> {
+    let is_given = matches!(to, To::Given(_));
+    let is_complete = |scope: &proto::ResetScope| match scope.offsets.len() {
+        0 => !is_given,
+        count => {
+            is_given && count == scope.partitions.len() && scope.offsets.iter().all(|it| *it >= 0)
+        }
+    };
+    if scopes.is_empty() || !scopes.iter().all(is_complete) {
+        return Err(Error::invalid_request(
+            "given and the scopes' offsets go together: one for each partition, and not negative",
+        ));
+    }
+    let mut names = BTreeMap::new();
     let mut topics = BTreeSet::new();
     for scope in scopes {
         let topic = convert::topic_name(&scope.topic)?;
@@ -122,9 +155,9 @@ fn in_scope(call: &Call, scopes: Vec<proto::ResetScope>) -> Result<BTreeSet<Name
         }
         let count = call.shared.partition_count(&topic)?.cast_signed();
         if scope.partitions.is_empty() {
-            names.extend((0..count).map(|partition| (scope.topic.clone(), partition)));
+            names.extend((0..count).map(|partition| ((scope.topic.clone(), partition), to)));
         }
-        for partition in scope.partitions {
+        for (place, partition) in scope.partitions.into_iter().enumerate() {
             if !(0..count).contains(&partition) {
                 let message = format!(
                     "topic {topic} has no partition {partition}: its partitions are 0 to {}",
@@ -132,7 +165,10 @@ fn in_scope(call: &Call, scopes: Vec<proto::ResetScope>) -> Result<BTreeSet<Name
                 );
                 return Err(Error::new(ErrorCode::UnknownTopicOrPartition, message).not_applied());
             }
-            names.insert((scope.topic.clone(), partition));
+            let to = scope.offsets.get(place).map_or(to, |offset| To::Offset(*offset));
+            if names.insert((scope.topic.clone(), partition), to).is_some_and(|other| other != to) {
+                return Err(Error::invalid_request(format!("{topic}-{partition} has two offsets")));
+            }
         }
     }
     Ok(names)
@@ -151,6 +187,7 @@ async fn target(
         To::Earliest(_) => ends.start.0,
         To::Latest(_) => ends.end.0,
         To::Offset(offset) => offset,
+        To::Given(_) => return Err(unexpected()),
         To::Shift(records) => {
             let missing = || Error::invalid_request("there is no committed offset to shift");
             previous.ok_or_else(missing)?.saturating_add(records)
@@ -170,6 +207,7 @@ async fn commit(
     call: &Call,
     group: &str,
     is_share_group: bool,
+    running: bool,
     rows: &mut [Row],
 ) -> Result<(), Error> {
     for chunk in rows.chunks_mut(PARTITIONS_PER_COMMIT) {
@@ -185,26 +223,32 @@ async fn commit(
             share::reset(call, group, positions).await?
         } else {
             let (client, deadline) = (non_member(&call.context), call.context.deadline);
-            offsets::commit(&call.shared, group, client, Member::default(), positions, deadline)
-                .await?
+            let member = Member::default();
+            let member = if running { Member { epoch: RESETTING_EPOCH, ..member } } else { member };
+            offsets::commit(&call.shared, group, client, member, positions, deadline).await?
         };
         for row in chunk {
             let name = (row.topic.clone(), row.partition);
             if let Some(Err(error)) = results.get(&name) {
-                row.error = Some(in_other_words(error).to_detail());
+                row.error = Some(in_other_words(error, running).to_detail());
             }
         }
     }
     Ok(())
 }
 
-/// Translates UNKNOWN_MEMBER_ID, which a coordinator returns when a non-member commits for a group that has members.
-fn in_other_words(error: &Error) -> Error {
-    match error.code {
-        ErrorCode::UnknownMemberId => {
-            let message = "a member has joined the group: stop it first";
-            Error { outcome: error.outcome, ..Error::new(ErrorCode::NonEmptyGroup, message) }
+/// A coordinator has only codes for a commit that the group's members do not allow.
+fn in_other_words(error: &Error, running: bool) -> Error {
+    let message = match (error.code, running) {
+        (ErrorCode::UnknownMemberId, false) => {
+            "a member has joined the group, or is about to after a reset: stop it first, or reset \
+             the group while it runs (--running)"
         }
-        _ => error.clone(),
-    }
+        (ErrorCode::UnknownMemberId, true) => {
+            "the group's coordinator runs an earlier release: upgrade it, or stop the members"
+        }
+        (ErrorCode::NonEmptyGroup, true) => "the members are no plain consumers: stop them first",
+        _ => return error.clone(),
+    };
+    Error { outcome: error.outcome, ..Error::new(ErrorCode::NonEmptyGroup, message) }
 }

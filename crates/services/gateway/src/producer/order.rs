@@ -46,7 +46,7 @@ pub(super) enum Load {
 }
 
 pub(super) fn check(request: ProduceRequest) -> Result<(Order, Load), Error> {
-    let ProduceRequest { options: request, records } = request;
+    let ProduceRequest { options: request, records, .. } = request;
     let partition = request.partition.map(convert::partition).transpose()?;
     convert::at_most("timeout_ms", request.timeout_ms, TIMEOUT_MS_MAX)?;
     let request_id = check_request_id(&request)?;

@@ -38,9 +38,10 @@ pub(super) async fn plan(
     context: &CallContext,
     ahead: Ahead<'_>,
 ) -> Result<Plan, Error> {
+    let is_own = request.is_own;
     let (mut order, load) = order::check(request).map_err(Error::not_applied)?;
     let rights = shared.rights(context)?;
-    if let Some(transaction) = &order.transaction {
+    if let Some(transaction) = order.transaction.as_ref().filter(|_| !is_own) {
         rights.check(Write.on_transactional_id(transaction.id.as_str()))?;
     }
     rights.check(Write.on_topic(order.topic.as_str()))?;

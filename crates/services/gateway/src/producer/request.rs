@@ -17,7 +17,7 @@ use thalweg_types::ErrorCode;
 use proto::produce_request::Payload;
 
 /// Records of one request: what fits in a few megabytes of small records.
-pub(super) const RECORDS_MAX: usize = 100_000;
+pub(crate) const RECORDS_MAX: usize = 100_000;
 
 /// Reading stops beyond so many records or headers. Empty ones take two bytes each, so a request full of them would hold up its thread.
 const RECORDS_READ_MAX: usize = 1 << 19;
@@ -42,6 +42,8 @@ pub(super) struct ProduceRequest {
     /// If its payload is `records`, that list is empty.
     pub(super) options: proto::ProduceRequest,
     pub(super) records: Records,
+    /// The gateway has made up its transactional id, so the caller needs no right on that.
+    pub(super) is_own: bool,
 }
 
 #[derive(Clone)]
@@ -100,7 +102,7 @@ pub(super) fn read(unread: Unread) -> Result<ProduceRequest, Error> {
         records.extend(delimited(wire_type, &mut after)?, &unread)?;
         rest.advance(rest.len() - after.len());
     }
-    Ok(ProduceRequest { options, records })
+    Ok(ProduceRequest { options, records, is_own: false })
 }
 
 impl Records {

@@ -7,6 +7,8 @@
 //!                      stored: each gets its offsets     unknown: so for all     refused: each caller sends its own batch
 //! ```
 //!
+//! Where a round trip is long, the waiting writes also leave every few milliseconds.
+//!
 //! A write that has waited may be passed by any other. So its caller must not have a later write that depends on the order.
 
 use std::collections::HashMap;
@@ -46,6 +48,10 @@ const RECORD_GROWTH_BYTES_MAX: usize = 12;
 /// A batch has one timeout, which is the latest of its writes. So only writes whose deadlines are this close share one.
 const DEADLINE_SPREAD_MAX: Duration = Duration::from_millis(250);
 
+/// The time between the batches of a distant partition. One that answers within twice this time
+/// gets a batch for each round trip, which costs its brokers less.
+const DISTANT_PAUSE: Duration = Duration::from_millis(8);
+
 /// The part of [`BrokerPort`] that sharing needs.
 pub(super) trait Port: Send + Sync + 'static {
     fn append(&self, call: ProduceCall) -> BoxFuture<'_, Result<Produced, Error>>;
@@ -80,6 +86,10 @@ struct Queue {
     is_due: bool,
     waiting: Vec<Write>,
     waiting_bytes: usize,
+    /// The shortest of the recent round trips, and the end of the last. Load lengthens only some.
+    trip: Option<(Duration, Instant)>,
+    /// A task will send the waiting writes after [`DISTANT_PAUSE`].
+    is_timed: bool,
 }
 
 /// One caller's records for one partition.
@@ -102,6 +112,7 @@ struct UnderWay {
     sharing: Arc<Sharing>,
     key: Key,
     count: usize,
+    began: Instant,
 }
 
 /// A caller's wait for its verdict. Dropping it withdraws the write, if that was not sent yet.
@@ -146,7 +157,12 @@ impl Sharing {
         let (id, mut verdict) =
             match self.admit(&key, call.batch, record_count, deadline, bytes_max) {
                 Admitted::Now(batch) => {
-                    let under_way = UnderWay { sharing: Arc::clone(self), key, count: 1 };
+                    let under_way = UnderWay {
+                        sharing: Arc::clone(self),
+                        key,
+                        count: 1,
+                        began: Instant::now(),
+                    };
                     return self.append(&under_way.key, batch, call.timeout).await;
                 }
                 Admitted::Later(id, verdict) => (id, verdict),
@@ -208,19 +224,32 @@ impl Sharing {
             queue.is_due = true;
             drop(queues);
             spawn(Arc::clone(self).send_due(key.clone()));
+        } else if !queue.waiting.is_empty() && !queue.is_timed && queue.is_distant() {
+            queue.is_timed = true;
+            drop(queues);
+            spawn(Arc::clone(self).send_timed(key.clone()));
         }
     }
 
     async fn send_due(self: Arc<Self>, key: Key) {
         // Calls arrive in bursts. The rest of this one joins the batch, and the batches of all its partitions leave together.
         tokio::task::yield_now().await;
+        self.send_waiting(&key, |queue| queue.is_due = false);
+    }
+
+    async fn send_timed(self: Arc<Self>, key: Key) {
+        tokio::time::sleep(DISTANT_PAUSE).await;
+        self.send_waiting(&key, |queue| queue.is_timed = false);
+    }
+
+    fn send_waiting(self: &Arc<Self>, key: &Key, reset: impl FnOnce(&mut Queue)) {
         let mut queues = self.queues.lock();
         let Queues { by_key, under_way } = &mut *queues;
-        let Some(queue) = by_key.get_mut(&key) else { return };
-        queue.is_due = false;
+        let Some(queue) = by_key.get_mut(key) else { return };
+        reset(queue);
         let due = queue.take(under_way);
-        self.settle(queues, &key);
-        self.send(&key, due);
+        self.settle(queues, key);
+        self.send(key, due);
     }
 
     /// Sends writes that were taken from their queue. Each batch has a task of its own, because any of its callers may go away.
@@ -229,8 +258,12 @@ impl Sharing {
         while let Some(first) = writes.first() {
             let latest = first.deadline + DEADLINE_SPREAD_MAX;
             let later = writes.split_off(writes.partition_point(|write| write.deadline <= latest));
-            let under_way =
-                UnderWay { sharing: Arc::clone(self), key: key.clone(), count: writes.len() };
+            let under_way = UnderWay {
+                sharing: Arc::clone(self),
+                key: key.clone(),
+                count: writes.len(),
+                began: Instant::now(),
+            };
             spawn(under_way.carry(writes));
             writes = later;
         }
@@ -262,6 +295,12 @@ impl Sharing {
 }
 
 impl Queue {
+    /// A broker that has stopped answering is not distant: writes that wait can still be withdrawn.
+    fn is_distant(&self) -> bool {
+        self.trip
+            .is_some_and(|(trip, ended)| trip >= 2 * DISTANT_PAUSE && ended.elapsed() < 2 * trip)
+    }
+
     /// The writes count as under way from now on.
     fn take(&mut self, all_under_way: &mut usize) -> Vec<Write> {
         *all_under_way += self.waiting.len();
@@ -309,6 +348,9 @@ impl Drop for UnderWay {
         queues.under_way -= self.count;
         let Some(queue) = queues.by_key.get_mut(&self.key) else { return };
         queue.under_way -= self.count;
+        let now = Instant::now();
+        let earlier = queue.trip.map_or(Duration::MAX, |(trip, _)| trip + trip / 64);
+        queue.trip = Some((earlier.min(now - self.began), now));
         self.sharing.settle(queues, &self.key);
     }
 }

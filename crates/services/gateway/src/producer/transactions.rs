@@ -21,7 +21,7 @@ use crate::convert;
 use crate::convert::Name;
 use crate::coordinators::{ask, error_of, shown, unexpected};
 use crate::groups::group_id;
-use crate::groups::offsets::GroupOffset;
+use crate::groups::offsets::{GroupOffset, Member};
 use crate::producer::token::Token;
 use crate::shared::Shared;
 use crate::transactions::transactional_id;
@@ -35,7 +35,7 @@ const END_VERSION: i16 = 5;
 /// The default of Kafka's clients.
 const TIMEOUT_MS_DEFAULT: i32 = 60_000;
 
-type Producer = (ProducerId, ProducerEpoch);
+pub(super) type Producer = (ProducerId, ProducerEpoch);
 
 pub(crate) async fn init(
     shared: &Shared,
@@ -56,6 +56,16 @@ pub(crate) async fn init(
         0 => TIMEOUT_MS_DEFAULT,
         ms => i32::try_from(ms).unwrap_or(i32::MAX),
     };
+    init_as(shared, id, (producer_id, producer_epoch), timeout_ms, context).await
+}
+
+pub(super) async fn init_as(
+    shared: &Shared,
+    id: &str,
+    (producer_id, producer_epoch): Producer,
+    timeout_ms: i32,
+    context: &CallContext,
+) -> Result<Producer, Error> {
     let call = InitProducerIdRequest {
         transactional_id: Some(id.into()),
         transaction_timeout_ms: timeout_ms,
@@ -106,11 +116,21 @@ pub(crate) async fn add_offsets(
 ) -> Result<(), Error> {
     let token = Token::parse(&request.producer_token)?;
     let named = (&*request.transactional_id, request.producer_id, request.producer_epoch);
-    let (id, (producer_id, producer_epoch)) = identity(token.as_ref(), named)?;
+    let (id, producer) = identity(token.as_ref(), named)?;
     let group = group_id(&request.group_id)?;
     let (member, positions) = check_commit(request.member, request.offsets)?;
+    shared.require(context, Write.on_transactional_id(id))?;
+    add_offsets_as(shared, (id, producer), (group, member), positions, context).await
+}
+
+pub(super) async fn add_offsets_as(
+    shared: &Shared,
+    (id, (producer_id, producer_epoch)): (&str, Producer),
+    (group, member): (&str, Member),
+    positions: BTreeMap<Name, GroupOffset>,
+    context: &CallContext,
+) -> Result<(), Error> {
     let rights = shared.rights(context)?;
-    rights.check(Write.on_transactional_id(id))?;
     rights.check(Read.on_group(group))?;
     positions.keys().try_for_each(|(topic, _)| rights.check(Read.on_topic(topic)))?;
     let count = positions.len();
@@ -212,11 +232,29 @@ pub(crate) async fn end(
             return Err(Error::invalid_request(message));
         }
     };
-    let next = match end_as(shared, id, producer, result, context).await {
+    let next = decide(shared, id, producer, result, context).await?;
+    let token = token.map(|token| token.renewed(next, &shared.feed.image()).to_bytes());
+    Ok(proto::EndTransactionResponse {
+        producer_id: next.0.0,
+        producer_epoch: next.1.0.into(),
+        producer_token: token,
+    })
+}
+
+/// Ends a transaction, and tells a commit that came too late from one of a fenced producer.
+pub(super) async fn decide(
+    shared: &Shared,
+    id: &str,
+    producer: Producer,
+    result: TransactionResult,
+    context: &CallContext,
+) -> Result<Producer, Error> {
+    match end_as(shared, id, producer, result, context).await {
         Err(error)
             if error.code == ErrorCode::ProducerFenced && result == TransactionResult::Commit =>
         {
-            // The epoch is over, so this abort decides nothing: it is confirmed only if the coordinator has aborted already.
+            // The epoch is over, so this abort decides nothing: it is confirmed only if the
+            // coordinator has aborted already.
             match end_as(shared, id, producer, TransactionResult::Abort, context).await {
                 Ok(_) => Err(aborted(id)),
                 Err(second) if second.retriable => Err(Error { outcome: error.outcome, ..second }),
@@ -224,13 +262,7 @@ pub(crate) async fn end(
             }
         }
         ended => ended.map_err(transaction_errors::of_identity),
-    }?;
-    let token = token.map(|token| token.renewed(next, &shared.feed.image()).to_bytes());
-    Ok(proto::EndTransactionResponse {
-        producer_id: next.0.0,
-        producer_epoch: next.1.0.into(),
-        producer_token: token,
-    })
+    }
 }
 
 /// Finds out by an abort whether the producer is fenced. Call it only for an epoch that has ended, where the abort changes nothing.

@@ -160,7 +160,7 @@ impl<'a> Worker<'a> {
         if !out.left_out.is_empty() {
             acknowledge(self.shared, &self.group, out.left_out).await;
         }
-        let results = pending_acks.results(answer.ack_results);
+        let results = pending_acks.results(self.shared, &self.group, answer.ack_results).await;
         let lock = locks_end.saturating_duration_since(Instant::now());
         let lock_ms = u32::try_from(lock.as_millis()).unwrap_or(u32::MAX);
         let Deliveries { deliveries, lease, .. } = out;

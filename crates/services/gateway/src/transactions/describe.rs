@@ -55,7 +55,7 @@ fn listing(response: Response) -> Result<Vec<proto::TransactionListing>, Error> 
 }
 
 /// One id, without the first offsets of its partitions.
-pub(super) async fn describe(
+pub(crate) async fn describe(
     call: &Call,
     id: &str,
 ) -> Result<proto::TransactionDescription, Error> {

@@ -27,7 +27,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::budget::Budget;
-use super::link::{Link, LinkId, Queued, Sent, Taken};
+use super::link::{Link, LinkId, Queued, Sent, Taken, Way};
 use crate::calls::Produced;
 use crate::errors;
 use crate::target::Target;
@@ -101,7 +101,7 @@ pub(super) struct Lanes {
     lanes: HashMap<LaneId, Lane>,
     stalled: BTreeSet<LaneId>,
     links: HashMap<LinkId, Link>,
-    links_by_node: HashMap<NodeId, LinkId>,
+    open_by_way: HashMap<Way, LinkId>,
     /// The next id for a lane, link or round. Ids are never reused.
     next: u64,
     effects: Effects,
@@ -178,7 +178,7 @@ impl Lanes {
             lanes: HashMap::new(),
             stalled: BTreeSet::new(),
             links: HashMap::new(),
-            links_by_node: HashMap::new(),
+            open_by_way: HashMap::new(),
             next: 0,
             effects: Effects::default(),
         }
@@ -477,14 +477,14 @@ impl Lanes {
 
 impl Lanes {
     /// The open link to a node at this address.
-    pub(super) fn link_to(&self, node: NodeId, endpoint: &str) -> Option<LinkId> {
-        let id = *self.links_by_node.get(&node)?;
+    pub(super) fn link_to(&self, way: Way, endpoint: &str) -> Option<LinkId> {
+        let id = *self.open_by_way.get(&way)?;
         self.links.get(&id).filter(|link| link.endpoint == endpoint).map(|_| id)
     }
 
     /// The open link to a node, if its address is known to be that in the metadata at `index`.
-    pub(super) fn confirmed_link(&self, node: NodeId, index: LogIndex) -> Option<LinkId> {
-        let id = *self.links_by_node.get(&node)?;
+    pub(super) fn confirmed_link(&self, way: Way, index: LogIndex) -> Option<LinkId> {
+        let id = *self.open_by_way.get(&way)?;
         self.links.get(&id).filter(|link| link.confirmed_at == Some(index)).map(|_| id)
     }
 
@@ -499,6 +499,10 @@ impl Lanes {
         self.links.get(&id).is_some_and(Link::is_busy)
     }
 
+    pub(super) fn unanswered_count(&self, id: LinkId) -> usize {
+        self.links.get(&id).map_or(0, Link::unanswered_count)
+    }
+
     /// See [`Link::is_done`].
     pub(super) fn is_done(&self, id: LinkId) -> bool {
         self.links.get(&id).is_none_or(Link::is_done)
@@ -507,16 +511,16 @@ impl Lanes {
     /// Makes a link; the one to the node's former address, if any, takes nothing more.
     pub(super) fn open_link(
         &mut self,
-        node: NodeId,
+        way: Way,
         endpoint: String,
         start: impl FnOnce(LinkId) -> AbortHandle,
     ) -> LinkId {
-        if let Some(former) = self.links_by_node.get(&node) {
+        if let Some(former) = self.open_by_way.get(&way) {
             self.retire(*former);
         }
         let id = LinkId(self.count());
-        self.links.insert(id, Link::new(node, endpoint, start(id)));
-        self.links_by_node.insert(node, id);
+        self.links.insert(id, Link::new(way.node, endpoint, start(id)));
+        self.open_by_way.insert(way, id);
         id
     }
 
@@ -524,7 +528,7 @@ impl Lanes {
     pub(super) fn retire(&mut self, id: LinkId) {
         let Some(link) = self.links.get_mut(&id) else { return };
         self.effects.wakers.extend(link.retire());
-        self.links_by_node.retain(|_, kept| *kept != id);
+        self.open_by_way.retain(|_, kept| *kept != id);
         let now = Instant::now();
         for queued in link.take_queue() {
             let error = errors::unavailable("the append stream to the broker is closing");
@@ -534,10 +538,10 @@ impl Lanes {
 
     /// The open links, so that the caller can retire those that are no longer needed.
     pub(super) fn open_links(&self) -> Vec<(NodeId, String, LinkId)> {
-        let of = |(node, id): (&NodeId, &LinkId)| {
-            Some((*node, self.links.get(id)?.endpoint.clone(), *id))
+        let of = |(way, id): (&Way, &LinkId)| {
+            Some((way.node, self.links.get(id)?.endpoint.clone(), *id))
         };
-        self.links_by_node.iter().filter_map(of).collect()
+        self.open_by_way.iter().filter_map(of).collect()
     }
 
     /// Queues a request that belongs to no lane.
@@ -612,7 +616,7 @@ impl Lanes {
     /// A link has broken, or could not be made: what was sent over it is left without an answer.
     pub(super) fn lost(&mut self, id: LinkId, error: &Error, now: Instant) {
         let Some(mut link) = self.links.remove(&id) else { return };
-        self.links_by_node.retain(|_, kept| *kept != id);
+        self.open_by_way.retain(|_, kept| *kept != id);
         self.effects.wakers.extend(link.wake());
         for ticket in link.take_sent() {
             if let Some(lane) = self.lanes.get_mut(&ticket.lane) {
@@ -634,7 +638,7 @@ impl Lanes {
             // Wake the connection, which holds the link's outgoing stream until that stream ends.
             self.effects.wakers.extend(link.wake());
         }
-        self.links_by_node.clear();
+        self.open_by_way.clear();
         self.lanes.clear();
         self.ids.clear();
     }

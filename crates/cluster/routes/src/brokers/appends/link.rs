@@ -17,6 +17,13 @@ use crate::transactions::Transaction;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct LinkId(pub(super) u64);
 
+/// A broker, and which of the links to it. Each has a task of its own at both ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct Way {
+    pub(super) node: NodeId,
+    pub(super) stripe: u32,
+}
+
 /// A batch's place in the queue. It counts only while its lane is in the same round.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Queued {
@@ -97,6 +104,10 @@ impl Link {
     /// Whether it has a batch to send while others have no response, or had none last time. More batches are then likely to follow at once.
     pub(super) fn is_busy(&self) -> bool {
         !self.queue.is_empty() && (self.was_crowded || !self.sent.is_empty())
+    }
+
+    pub(super) fn unanswered_count(&self) -> usize {
+        self.sent.len()
     }
 
     /// Whether it will neither send anything nor get a response that somebody waits for.

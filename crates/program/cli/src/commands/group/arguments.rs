@@ -64,7 +64,7 @@ dead letter to be written. DELAYED are not due yet.")]
         #[arg(value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
         group: String,
     },
-    /// Reset the committed offsets of a group that has no members.
+    /// Reset the committed offsets of a group.
     Reset(Reset),
     /// Delete groups that have no members, with their committed offsets.
     #[command(after_help = "Example:
@@ -154,6 +154,10 @@ pub(crate) struct Reset {
     /// Reset this partition; may be repeated.
     #[arg(long = "partition", value_name = "TOPIC:PARTITION")]
     pub(crate) partitions: Vec<Partition>,
+    /// Reset the group although it has members. They lose their partitions, join again, and read
+    /// on from the committed offsets.
+    #[arg(long)]
+    pub(crate) running: bool,
     /// Show the new offsets without committing them.
     #[arg(long)]
     pub(crate) dry_run: bool,

@@ -41,6 +41,7 @@ pub(super) fn diagnosis(kind: proto::DiagnosisKind) -> &'static str {
         Kind::IdleMember => "idle-member",
         Kind::StuckMember => "stuck-member",
         Kind::UnfinishedRecord => "unfinished-record",
+        Kind::PoisonRecord => "poison-record",
         Kind::HotPartition => "hot-partition",
         Kind::RebalanceStorm => "rebalance-storm",
         Kind::UnreadPartition => "unread-partition",

@@ -20,7 +20,7 @@ use proto::reset_group_offsets_request::To;
 type Scopes = BTreeMap<String, BTreeSet<i32>>;
 
 pub(super) async fn run(server: &Server, arguments: Reset) -> Result<(), Failure> {
-    let Reset { group, to, shift, to_file, to_group, topics, partitions, dry_run, output } =
+    let Reset { group, to, shift, to_file, to_group, topics, partitions, running, dry_run, output } =
         arguments;
     let mut scopes = Scopes::new();
     for one in partitions {
@@ -30,29 +30,39 @@ pub(super) async fn run(server: &Server, arguments: Reset) -> Result<(), Failure
         // The whole topic, even if single partitions of it are named too.
         scopes.insert(topic.to_string(), BTreeSet::new());
     }
-    let resets = match (to, shift, to_file, to_group) {
-        (Some(to), ..) => vec![(target(to)?, scopes)],
-        (_, Some(records), ..) => vec![(To::Shift(records), scopes)],
-        (.., Some(file), _) => by_offset(offsets::of_file(&file)?, &scopes)?,
+    let (to, scopes) = match (to, shift, to_file, to_group) {
+        (Some(to), ..) => (target(to)?, whole(scopes)),
+        (_, Some(records), ..) => (To::Shift(records), whole(scopes)),
+        (.., Some(file), _) => (To::Given(true), given(offsets::of_file(&file)?, &scopes)?),
         (.., other) => {
             let other = other.unwrap_or_default();
             let (offsets, view) = offsets::of_group(server, &other).await?;
             if scopes.is_empty() {
                 check_view(view, &other)?;
             }
-            by_offset(offsets, &scopes)?
+            (To::Given(true), given(offsets, &scopes)?)
         }
     };
-    if let [(to, scopes)] = resets.as_slice()
-        && scopes.is_empty()
-    {
-        check_all_topics(server, &group, *to).await?;
+    if scopes.is_empty() {
+        check_all_topics(server, &group, to, running).await?;
     }
-    // Several calls are first made as dry runs, so that a mistake in one line changes nothing.
-    let mut is_trial = dry_run || resets.len() > 1;
-    let mut rows = reset(server, &group, &resets, is_trial).await?;
+    let reset = async |dry_run| {
+        let (group_id, scopes, to) = (group.clone(), scopes.clone(), Some(to));
+        let request = proto::ResetGroupOffsetsRequest {
+            group_id,
+            scopes,
+            to,
+            dry_run,
+            running,
+            share_group: false,
+        };
+        server.answer(server.admin().reset_group_offsets(request).await).map(|it| it.partitions)
+    };
+    // Given offsets are tried first, so that a partition that fails leaves the others as they are.
+    let mut is_trial = dry_run || to == To::Given(true);
+    let mut rows = reset(is_trial).await?;
     if is_trial && !dry_run && rows.iter().all(|row| row.error.is_none()) {
-        (rows, is_trial) = (reset(server, &group, &resets, false).await?, false);
+        (rows, is_trial) = (reset(false).await?, false);
     }
     if rows.is_empty() {
         let group = names::shown(&group);
@@ -103,13 +113,23 @@ fn check_view(view: View, group: &str) -> Result<(), Failure> {
 }
 
 /// Fails unless the caller may reset every topic in which the group has an offset.
-async fn check_all_topics(server: &Server, group: &str, to: To) -> Result<(), Failure> {
+async fn check_all_topics(
+    server: &Server,
+    group: &str,
+    to: To,
+    running: bool,
+) -> Result<(), Failure> {
     if server.is_unlimited().await {
         return Ok(());
     }
     let (group_id, to) = (group.to_owned(), Some(to));
-    let request =
-        proto::ResetGroupOffsetsRequest { group_id, to, dry_run: true, ..Default::default() };
+    let request = proto::ResetGroupOffsetsRequest {
+        group_id,
+        to,
+        dry_run: true,
+        running,
+        ..Default::default()
+    };
     let trial = server.answer(server.admin().reset_group_offsets(request).await)?;
     check_view(View::of(trial.filtered), group)?;
     for topic in BTreeSet::from_iter(trial.partitions.iter().map(|row| &row.topic)) {
@@ -120,45 +140,25 @@ async fn check_all_topics(server: &Server, group: &str, to: To) -> Result<(), Fa
     Ok(())
 }
 
-/// One call sets one offset, so partitions with the same one share it.
-fn by_offset(offsets: Offsets, within: &Scopes) -> Result<Vec<(To, Scopes)>, Failure> {
-    let mut resets = BTreeMap::<i64, Scopes>::new();
-    for ((topic, partition), offset) in offsets {
-        let has_it = |named: &BTreeSet<i32>| named.is_empty() || named.contains(&partition);
-        if within.is_empty() || within.get(&topic).is_some_and(has_it) {
-            resets.entry(offset).or_default().entry(topic).or_default().insert(partition);
-        }
-    }
-    if resets.is_empty() {
-        return Err(Failure::Usage("there is no offset for --topic or --partition".to_owned()));
-    }
-    Ok(resets.into_iter().map(|(offset, scopes)| (To::Offset(offset), scopes)).collect())
+fn whole(scopes: Scopes) -> Vec<proto::ResetScope> {
+    let scope = |(topic, partitions)| proto::ResetScope {
+        topic,
+        partitions: Vec::from_iter(partitions),
+        offsets: Vec::new(),
+    };
+    scopes.into_iter().map(scope).collect()
 }
 
-/// Sorted by partition.
-async fn reset(
-    server: &Server,
-    group: &str,
-    resets: &[(To, Scopes)],
-    dry_run: bool,
-) -> Result<Vec<proto::ResetPartition>, Failure> {
-    let mut rows = Vec::new();
-    for (to, scopes) in resets {
-        let scopes = scopes.iter().map(|(topic, partitions)| proto::ResetScope {
-            topic: topic.clone(),
-            partitions: partitions.iter().copied().collect(),
-        });
-        let (group_id, scopes, to) = (group.to_owned(), scopes.collect(), Some(*to));
-        let request =
-            proto::ResetGroupOffsetsRequest { group_id, scopes, dry_run, to, share_group: false };
-        let answer = server.answer(server.admin().reset_group_offsets(request).await);
-        if answer.is_err() && !dry_run && !rows.is_empty() {
-            eprintln!("thalweg: {} offsets were set before the failure; run it again", rows.len());
-        }
-        rows.extend(answer?.partitions);
+fn given(offsets: Offsets, within: &Scopes) -> Result<Vec<proto::ResetScope>, Failure> {
+    let is_wanted = |((topic, partition), _): &((String, i32), i64)| {
+        let has_it = |named: &BTreeSet<i32>| named.is_empty() || named.contains(partition);
+        within.is_empty() || within.get(topic).is_some_and(has_it)
+    };
+    let scopes = proto::ResetScope::of_offsets(offsets.into_iter().filter(is_wanted));
+    if scopes.is_empty() {
+        return Err(Failure::Usage("there is no offset for --topic or --partition".to_owned()));
     }
-    rows.sort_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
-    Ok(rows)
+    Ok(scopes)
 }
 
 pub(crate) fn target(to: StartAt) -> Result<To, Failure> {

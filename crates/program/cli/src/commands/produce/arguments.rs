@@ -54,11 +54,13 @@ pub(crate) struct Produce {
     /// --record-key, write one tombstone and read no input. Otherwise, each input line is a key.
     #[arg(long, conflicts_with = "key_separator")]
     pub(crate) tombstone: bool,
-    /// Encode each value, which is JSON, with a schema of this subject [default: TOPIC-value].
+    /// Encode each value, which is JSON, with a schema of this subject [default: the one in the
+    /// topic's config thalweg.protobuf.value, or TOPIC-value].
     #[arg(long, value_name = "SUBJECT[:VERSION]", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "", conflicts_with = "kafka")]
     pub(crate) encode: Option<Versioned>,
-    /// Encode each key, which is JSON, with a schema of this subject [default: TOPIC-key].
+    /// Encode each key, which is JSON, with a schema of this subject [default: the one in the
+    /// topic's config thalweg.protobuf.key, or TOPIC-key].
     #[arg(long, value_name = "SUBJECT[:VERSION]", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "", conflicts_with = "kafka")]
     pub(crate) encode_key: Option<Versioned>,

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
 use serde::de::IgnoredAny;
-use serde_json::Value;
 
 use super::arguments::Produce;
 use super::lines::LINE_BYTES_MAX;
@@ -59,7 +58,7 @@ impl Csv {
         line_number: u64,
         line: &[u8],
         warnings: &mut Warnings,
-    ) -> Result<Option<(u64, String)>, Stopped> {
+    ) -> Result<Option<(u64, Vec<u8>)>, Stopped> {
         if self.row.text.is_empty() {
             self.row.line_number = line_number;
         }
@@ -76,7 +75,7 @@ impl Csv {
         }
     }
 
-    fn read(&mut self, line: &[u8], warnings: &mut Warnings) -> Result<Option<String>, String> {
+    fn read(&mut self, line: &[u8], warnings: &mut Warnings) -> Result<Option<Vec<u8>>, String> {
         let line = str::from_utf8(line).map_err(|_| NOT_UTF8)?;
         let line = line.trim_end_matches('\r');
         if self.row.text.is_empty() && line.trim().is_empty() {
@@ -157,7 +156,7 @@ impl Csv {
         }
     }
 
-    fn object(&self, row: &Row, warnings: &mut Warnings) -> Result<String, String> {
+    fn object(&self, row: &Row, warnings: &mut Warnings) -> Result<Vec<u8>, String> {
         const HEADER_FIRST: &str = "the first row must be the header, and name every column";
         let (cells, count) = (&row.cells, self.names.len());
         if self.separator.is_none() && separator_of(&row.text) != Ok(None) {
@@ -177,9 +176,8 @@ impl Csv {
         if cells.iter().zip(&self.names).skip(self.index_count).all(is_name) {
             warnings.give(row.line_number, "repeats the header, and is sent as a record");
         }
-        let mut fields = Vec::with_capacity(count);
+        let mut object = Vec::with_capacity(2 * row.text.len());
         for (index, cell) in cells.iter().enumerate() {
-            let json = |text: &str| Value::from(text).to_string();
             let is_index = index < self.index_count;
             let name = self.names.get(index).filter(|name| !name.is_empty());
             let name = name.filter(|_| !is_index || !cell.trim().is_empty());
@@ -189,13 +187,15 @@ impl Csv {
             }
             match name {
                 Some(name) if self.typed_columns.contains(name) => {
-                    fields.push(format!("{}:{}", json(name), typed(name, cell)?));
+                    begin_field(&mut object, name);
+                    object.extend_from_slice(typed(name, cell)?.as_bytes());
                 }
                 Some(name) => {
                     if cell.trim() != cell {
                         warnings.give(row.line_number, "has blanks around a cell, which are kept");
                     }
-                    fields.push(format!("{}:{}", json(name), json(cell)));
+                    begin_field(&mut object, name);
+                    put_string(&mut object, cell);
                 }
                 None if cell.trim().is_empty() => {}
                 None => {
@@ -206,7 +206,8 @@ impl Csv {
                 }
             }
         }
-        Ok(format!("{{{}}}", fields.join(",")))
+        object.extend_from_slice(if object.is_empty() { b"{}" } else { b"}" });
+        Ok(object)
     }
 }
 
@@ -252,6 +253,16 @@ impl Row {
         }
         Ok(())
     }
+}
+
+fn begin_field(object: &mut Vec<u8>, name: &str) {
+    object.push(if object.is_empty() { b'{' } else { b',' });
+    put_string(object, name);
+    object.push(b':');
+}
+
+fn put_string(json: &mut Vec<u8>, text: &str) {
+    serde_json::to_writer(json, text).expect("memory takes any string");
 }
 
 /// The one kind of separator that stands outside quotes.

@@ -2,8 +2,10 @@
 //!
 //! The cutter only follows strings and brackets, so a list may be larger than the memory. A parser checks each value afterwards.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use memchr::{memchr2, memchr3};
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
@@ -21,6 +23,8 @@ pub(super) struct Cutter {
     depth: usize,
     strings: Strings,
     list: List,
+    /// Between the tokens of `begun`.
+    has_blanks: bool,
 }
 
 /// One value, which is not checked yet.
@@ -28,6 +32,7 @@ pub(super) struct Document<'a> {
     pub(super) line_number: u64,
     pub(super) input_bytes: u64,
     pub(super) bytes: &'a [u8],
+    has_blanks: bool,
 }
 
 /// What was read last of a list at the top.
@@ -51,10 +56,10 @@ enum Strings {
 impl Cutter {
     pub(super) fn cut(
         &mut self,
-        chunk: &[u8],
+        mut chunk: &[u8],
         mut take: impl FnMut(Document<'_>) -> Result<(), Stopped>,
     ) -> Result<(), Stopped> {
-        for &byte in chunk {
+        while let Some(byte) = self.next_byte(&mut chunk) {
             // A number or a word ends only with the byte after it.
             if !self.is_open() && (byte.is_ascii_whitespace() || b",]".contains(&byte)) {
                 self.end_value(&mut take)?;
@@ -72,7 +77,8 @@ impl Cutter {
             match (self.strings.covers(byte), byte) {
                 (false, b'{' | b'[') => self.depth += 1,
                 (false, b'}' | b']') => self.depth = self.depth.saturating_sub(1),
-                _ => {}
+                (false, byte) => self.has_blanks |= byte.is_ascii_whitespace(),
+                (true, _) => {}
             }
             if !self.is_open() && b"}]\"".contains(&byte) {
                 self.end_value(&mut take)?;
@@ -93,6 +99,17 @@ impl Cutter {
             List::None => Ok(()),
             _ => Err(Stopped::at(self.newline_count + 1, "the input ends inside a JSON list")),
         }
+    }
+
+    /// The next byte that may matter. Most bytes are in strings, and are taken at once.
+    fn next_byte(&mut self, chunk: &mut &[u8]) -> Option<u8> {
+        if self.strings == Strings::Inside {
+            let plain = memchr3(b'"', b'\\', b'\n', chunk).unwrap_or(chunk.len());
+            let plain = chunk.split_off(..plain.min(LINE_BYTES_MAX - self.begun.len()))?;
+            self.begun.extend_from_slice(plain);
+            self.input_bytes += plain.len() as u64;
+        }
+        chunk.split_off_first().copied()
     }
 
     fn is_open(&self) -> bool {
@@ -123,7 +140,9 @@ impl Cutter {
     ) -> Result<(), Stopped> {
         if !self.begun.is_empty() {
             let input_bytes = std::mem::take(&mut self.input_bytes);
-            take(Document { line_number: self.line_number, input_bytes, bytes: &self.begun })?;
+            let (line_number, has_blanks) =
+                (self.line_number, std::mem::take(&mut self.has_blanks));
+            take(Document { line_number, input_bytes, bytes: &self.begun, has_blanks })?;
             self.begun.clear();
         }
         Ok(())
@@ -132,12 +151,25 @@ impl Cutter {
 
 impl Document<'_> {
     /// The value without the blanks between its tokens. Numbers and the order of fields stay as they are written.
-    pub(super) fn compact(&self) -> Result<Vec<u8>, Stopped> {
+    pub(super) fn compact(&self) -> Result<Cow<'_, [u8]>, Stopped> {
         let text = str::from_utf8(self.bytes)
             .map_err(|_| Stopped::at(self.line_number, "not UTF-8: save the file as UTF-8"))?;
         serde_json::from_str::<IgnoredAny>(text).map_err(|it| self.invalid("not JSON", &it))?;
+        if !self.has_blanks {
+            return Ok(self.bytes.into());
+        }
+        let (mut compact, mut rest) = (Vec::with_capacity(text.len()), self.bytes);
         let mut strings = Strings::Outside;
-        Ok(text.bytes().filter(|it| strings.covers(*it) || !it.is_ascii_whitespace()).collect())
+        while let Some(&byte) = rest.split_off_first() {
+            if strings.covers(byte) || !byte.is_ascii_whitespace() {
+                compact.push(byte);
+            }
+            if strings == Strings::Inside {
+                let plain = memchr2(b'"', b'\\', rest).and_then(|end| rest.split_off(..end));
+                compact.extend_from_slice(plain.unwrap_or_default());
+            }
+        }
+        Ok(compact.into())
     }
 
     /// The parser counts lines from the start of this value, and the message from the start of the input.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use thalweg_client::Header;
 use thalweg_notation::Versioned;
 use thalweg_notation::avro_json;
-use thalweg_proto::registry::v1::{EncodeJsonRequest, ListVersionsRequest};
+use thalweg_proto::registry::v1::{EncodeJsonRequest, EncodeJsonResponse, ListVersionsRequest};
 use thalweg_schema::Format;
 use thalweg_schema::framing::Part;
 use thalweg_types::Timestamp;
@@ -53,16 +53,14 @@ impl Encoder {
         for (part, given) in [(Part::Key, &arguments.encode_key), (Part::Value, &arguments.encode)]
         {
             let Some(Versioned { subject, version }) = given.clone() else { continue };
-            let subject = if subject.is_empty() {
-                part.subject_of(arguments.topic.as_str())
-            } else {
-                subject
-            };
             let message =
                 arguments.message.clone().filter(|_| part == Part::Value).unwrap_or_default();
-            let request = EncodeJsonRequest { subject, version, message, json: Vec::new() };
-            let version =
-                server.answer(server.registry().encode_json(request.clone()).await)?.version;
+            let (topic, is_key) = (arguments.topic.to_string(), part == Part::Key);
+            let request =
+                EncodeJsonRequest { subject, version, message, json: Vec::new(), topic, is_key };
+            let EncodeJsonResponse { subject, version, .. } =
+                server.answer(server.registry().encode_json(request.clone()).await)?;
+            let request = EncodeJsonRequest { subject, ..request };
             if has_bytes(&server, &request.subject, version).await {
                 eprintln!(
                     "thalweg: {} has bytes or decimals, which are read as base64 and as numbers, and not as in Avro's own JSON",

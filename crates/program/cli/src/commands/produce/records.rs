@@ -84,7 +84,7 @@ impl<'a> Records<'a> {
             InputFormat::Csv => {
                 if let Some((first, object)) = self.csv.push(number, content, &mut self.warnings)? {
                     self.line_number = first;
-                    self.send_json(object.as_bytes())?;
+                    self.send_json(&object)?;
                 }
             }
             // An empty file, saved with a byte-order mark.

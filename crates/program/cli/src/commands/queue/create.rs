@@ -50,14 +50,18 @@ pub(crate) async fn run(server: &Server, arguments: &Create) -> Result<(), Failu
     set(server, &group, changes(), true).await?;
     create_topics(server, &arguments.topics, &letters).await?;
     set(server, &group, changes(), false).await?;
-    let scope =
-        |topic: &TopicName| proto::ResetScope { topic: topic.to_string(), partitions: Vec::new() };
+    let scope = |topic: &TopicName| proto::ResetScope {
+        topic: topic.to_string(),
+        partitions: Vec::new(),
+        offsets: Vec::new(),
+    };
     let request = proto::ResetGroupOffsetsRequest {
         group_id: name.clone(),
         scopes: arguments.topics.iter().map(scope).collect(),
         to,
         dry_run: true,
         share_group: true,
+        running: false,
     };
     // A trial first, because a queue with some of its positions would pass for a whole one.
     for dry_run in [true, false] {

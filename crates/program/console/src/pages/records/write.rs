@@ -108,8 +108,8 @@ async fn write(visit: &Visit, topic: &str) -> Result<proto::ProducedPartition, P
     let Draft { partition, key, value, headers, subjects } = Draft::of_form(visit)?;
     let headers = headers.into_iter().map(|(key, value)| Header { key, value: Some(value.into()) });
     let record = proto::Record {
-        key: encoded(visit, key, &subjects[0]).await?,
-        value: encoded(visit, value, &subjects[1]).await?,
+        key: encoded(visit, key, &subjects[0], true).await?,
+        value: encoded(visit, value, &subjects[1], false).await?,
         headers: headers.collect(),
         timestamp_ms: None,
     };
@@ -120,12 +120,18 @@ async fn encoded(
     visit: &Visit,
     text: Option<String>,
     subject: &str,
+    is_key: bool,
 ) -> Result<Option<Bytes>, Problem> {
     let Some(json) = text.clone().filter(|_| !subject.is_empty()) else {
         return Ok(text.map(Into::into));
     };
-    let request =
-        EncodeJsonRequest { subject: subject.to_owned(), json: vec![json], ..Default::default() };
+    let request = EncodeJsonRequest {
+        subject: subject.to_owned(),
+        json: vec![json],
+        topic: visit.text("topic").to_owned(),
+        is_key,
+        ..Default::default()
+    };
     let mut encoded = visit.gateway.registry().encode_json(request).await?.into_inner();
     encoded.data.pop().map(Some).ok_or_else(|| Problem::input(encoded.problem))
 }

@@ -14,6 +14,7 @@ use crate::consumer::fetch;
 use crate::consumer::reader::{self, Matcher, Survey};
 use crate::convert;
 use crate::decode::Form;
+use crate::decode::Purpose;
 use crate::registry::Registry;
 use crate::shared::Shared;
 
@@ -57,7 +58,12 @@ pub(super) fn check(
         time_max: Duration::from_millis(time_ms.into()),
         wait_max: Duration::from_millis(wait_ms.into()),
         terms: reader::Terms {
-            matcher: Matcher::of(request.filter, request.decode, registry, context)?,
+            matcher: Matcher::of(
+                request.filter,
+                if request.decode { Purpose::Showing } else { Purpose::Reading },
+                registry,
+                context,
+            )?,
             leader_wait_max: Duration::ZERO,
             is_stream: false,
             survey: Survey::AndFollow,

@@ -77,8 +77,11 @@ impl Log {
         let mut transcoder =
             Transcoder::new(batches, Hidden::default(), PartitionIndex(partition), offsets.start);
         let filter = Arc::new(Filter::new(None, "wanted", "").expect("valid"));
-        transcoder.matching =
-            Some(Matching { filter, decoders: Decoders::default(), decodes: false });
+        transcoder.matching = Some(Matching {
+            filter,
+            decoders: Decoders::default(),
+            purpose: crate::decode::Purpose::Reading,
+        });
         transcoder.end_offset = offsets.end;
         let records = transcoder.take_here(limits).encoded.into();
         let (topic, next_offset) = ("t".to_owned(), transcoder.next_offset.0);

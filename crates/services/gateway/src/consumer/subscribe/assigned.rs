@@ -15,6 +15,7 @@ use super::options::{Options, Reset};
 use crate::consumer::reader::{Start, Track};
 use crate::convert;
 use crate::convert::Name;
+use crate::groups::abandoned::Abandoned;
 use crate::groups::offsets::{self, Starts, TopicIds};
 use crate::shared::Shared;
 
@@ -29,11 +30,14 @@ pub(super) struct Assigned {
     waiting: BTreeMap<Name, Reset>,
     asking: Option<BoxFuture<'static, Result<(Starts, TopicIds), Error>>>,
     pause: Duration,
+    /// The notes of the starting offsets that were found, until their partitions are read.
+    pub(super) abandoned: BTreeMap<Name, Abandoned>,
 }
 
 impl Assigned {
     pub(super) fn new(shared: Arc<Shared>, options: Arc<Options>) -> Self {
-        Self { shared, options, waiting: BTreeMap::new(), asking: None, pause: Duration::ZERO }
+        let (waiting, abandoned) = Default::default();
+        Self { shared, options, waiting, asking: None, pause: Duration::ZERO, abandoned }
     }
 
     pub(super) fn add(&mut self, names: impl IntoIterator<Item = Name>, reset: Reset) {
@@ -44,6 +48,7 @@ impl Assigned {
 
     pub(super) fn retain(&mut self, is_kept: impl Fn(&Name) -> bool) {
         self.waiting.retain(|name, _| is_kept(name));
+        self.abandoned.retain(|name, _| is_kept(name));
     }
 
     /// Waits for the next partitions to read. Never resolves while none waits. The future may be dropped.
@@ -99,7 +104,10 @@ impl Assigned {
         let mut tracks = Vec::new();
         for (name, kept) in kept.into_iter().filter(|(_, kept)| !kept.as_ref().is_err_and(passes)) {
             let Some(reset) = self.waiting.remove(&name) else { continue };
-            let start = match (kept?, reset) {
+            let kept = kept?;
+            let note = kept.as_ref().and_then(|it| Abandoned::parse(&it.metadata));
+            self.abandoned.extend(note.map(|note| (name.clone(), note)));
+            let start = match (kept, reset) {
                 // Nobody has noted how far tombstones were erased when the group began.
                 (Some(it), _) => Start::At(Position {
                     offset: Offset(it.offset),

@@ -57,9 +57,13 @@ impl Holding {
         let has_lease = session.has_lease() && holder(&session.standing().borrow()) == Some(*own);
         let may_send = has_lease || Instant::now() < *self.confirmed_until.lock();
         if !may_send {
-            self.heartbeat_wanted.notify_one();
+            self.want_heartbeat();
         }
         may_send
+    }
+
+    pub(super) fn want_heartbeat(&self) {
+        self.heartbeat_wanted.notify_one();
     }
 
     pub(super) async fn heartbeat_wanted(&self) {

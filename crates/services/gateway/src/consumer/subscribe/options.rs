@@ -28,6 +28,8 @@ const TOPICS_MAX: usize = 1_000;
 /// Longest pattern, assignor, client, instance and member id.
 const TEXT_BYTES_MAX: usize = 4_096;
 const COMMIT_INTERVAL_MS: (u32, u32) = (5_000, 600_000);
+/// Readers wait for the writes of `finish`, and each transaction has a price.
+const FINISH_INTERVAL_MS: (u32, u32) = (100, COMMIT_INTERVAL_MS.1);
 const REVOCATION_WAIT_MS: (u32, u32) = (10_000, 120_000);
 const IDLE_WAIT_MS: (u32, u32) = (300_000, 86_400_000);
 const SESSION_TIMEOUT_MS: (u32, u32) = (45_000, 86_400_000);
@@ -67,7 +69,7 @@ pub(super) struct Options {
     /// Only for the classic protocol.
     pattern: Option<Pattern>,
     /// The member that the client was on its previous stream.
-    resumes: Option<MemberId>,
+    pub(super) resumes: Option<MemberId>,
     terms: Terms,
     pub(super) reset: Reset,
     pub(super) isolation: IsolationLevel,
@@ -79,7 +81,10 @@ pub(super) struct Options {
     pub(super) is_paced: bool,
     /// A paced client may always hold so many records.
     pub(super) concurrency: usize,
+    /// A record waits for the earlier ones of its key.
+    pub(super) is_in_key_order: bool,
     pub(super) commit_interval: Duration,
+    pub(super) finish_interval: Duration,
     pub(super) revocation_wait: Duration,
     pub(super) idle_wait: Duration,
 }
@@ -104,18 +109,26 @@ impl Options {
         let host = caller.peer.map(|peer| peer.ip().to_string()).unwrap_or_default();
         terms.instance = text("instance_id", start.instance_id)?.map(Into::into);
         let form = Form::from_wire(start.format)?;
-        if start.paced && form != Form::Records {
-            return Err(Error::invalid_request("paced requires FETCH_FORMAT_RECORDS"));
+        let is_paced = start.paced || start.concurrency > 0;
+        for (field, is_set) in [("paced", is_paced), ("filter", start.filter.is_some())] {
+            if is_set && form != Form::Records {
+                return Err(Error::invalid_request(format!(
+                    "{field} requires FETCH_FORMAT_RECORDS"
+                )));
+            }
         }
-        if start.concurrency > 0 && !start.paced {
-            return Err(Error::invalid_request("concurrency requires paced"));
+        let order = proto::Order::try_from(start.order).map_err(|_| {
+            Error::invalid_request(format!("invalid value {} for order", start.order))
+        })?;
+        if order == proto::Order::Key && start.concurrency == 0 {
+            return Err(Error::invalid_request("ORDER_KEY requires concurrency"));
         }
         let concurrency =
             convert::at_most("concurrency", start.concurrency as usize, PACED_RECORDS_MAX)?;
         let idle_wait = ms("idle_wait_ms", start.idle_wait_ms, IDLE_WAIT_MS)?;
         let revocation_wait = match start.revocation_wait_ms {
             // A paced client holds so little that only one slow record can take long.
-            0 if start.paced => idle_wait,
+            0 if is_paced => idle_wait,
             given => ms("revocation_wait_ms", given, REVOCATION_WAIT_MS)?,
         };
         Ok(Self {
@@ -131,8 +144,14 @@ impl Options {
             rack: convert::rack(start.rack)?,
             max_bytes: max_bytes as usize,
             form,
-            is_paced: start.paced,
+            is_paced,
             concurrency,
+            is_in_key_order: concurrency > 1 && order != proto::Order::None,
+            finish_interval: ms(
+                "commit_interval_ms",
+                start.commit_interval_ms,
+                FINISH_INTERVAL_MS,
+            )?,
             transactional_commits: start.transactional_commits,
             commit_interval: ms(
                 "commit_interval_ms",

@@ -2,7 +2,9 @@
 
 mod acknowledging;
 mod committing;
+mod finishing;
 mod reading;
+mod sending;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::pin;
@@ -22,9 +24,11 @@ use tonic::Status;
 use super::Messages;
 use super::assigned::Assigned;
 use super::commits::Commit;
+use super::finishes::Finishes;
 use super::holding::Holding;
+use super::keys::Keys;
 use super::membership::{Change, Membership};
-use super::options::{Options, PACED_RECORDS_MAX};
+use super::options::Options;
 use super::slots::Slots;
 use crate::consumer::credit::Credit;
 use crate::consumer::fetch;
@@ -33,10 +37,12 @@ use crate::convert;
 use crate::convert::Name;
 use crate::drain::Draining;
 use crate::pace::Pace;
+use crate::room::ResponseRoom;
 use crate::shared::{Shared, stopping_error};
 use crate::streams::unreadable;
 use acknowledging::Patience;
 use committing::Revocation;
+use finishing::Finishing;
 use proto::subscribe_request::Message as Asked;
 use proto::subscribe_response::Message as Told;
 use reading::Detour;
@@ -56,6 +62,10 @@ pub(super) struct SubscribeSession {
     told_epoch: Option<i32>,
     assigned: Assigned,
     slots: Slots,
+    /// Only for a client that gets its records in the order of their keys.
+    keys: Option<Keys>,
+    finishing: Option<Finishing>,
+    room: ResponseRoom,
     credit: Credit,
     pace: Option<Pace>,
     /// Once set, no more records are sent, and the stream ends with this when all are acknowledged.
@@ -80,6 +90,7 @@ pub(super) struct SubscribeSession {
     /// When the client was last heard from, or when it began to owe an acknowledgement, whichever is later.
     heard_at: Instant,
     patience: Patience,
+    has_warned_of_filter: bool,
 }
 
 impl SubscribeSession {
@@ -89,14 +100,18 @@ impl SubscribeSession {
         membership: Membership,
         holding: Arc<Holding>,
         mut credit: Credit,
-        reader: Reader,
+        (reader, room): (Reader, ResponseRoom),
     ) -> Self {
         let now = Instant::now();
         if options.is_paced {
             credit.stop_waiting();
         }
         let options = Arc::new(options);
+        let memory = || shared.budgets.read_ahead.share(&options.client.caller.identity.principal);
         Self {
+            keys: options.is_in_key_order.then(|| Keys::new(memory())),
+            finishing: None,
+            room,
             assigned: Assigned::new(Arc::clone(&shared), Arc::clone(&options)),
             shared,
             commit_at: now + options.commit_interval,
@@ -120,6 +135,7 @@ impl SubscribeSession {
             asked_count: 0,
             heard_at: now,
             patience: Patience::default(),
+            has_warned_of_filter: false,
         }
     }
 
@@ -138,19 +154,27 @@ impl SubscribeSession {
         loop {
             self.rights()?;
             self.keep_time()?;
-            if let Some(ending) = self.ending.take_if(|_| !self.slots.is_waiting()) {
+            let is_settled = !self.slots.is_waiting() && self.finishes().is_none();
+            if let Some(ending) = self.ending.take_if(|_| is_settled) {
                 return ending;
             }
             self.steer();
             let (waived_at, bytes) = (self.credit.waived_at(), self.credit.left_bytes());
-            let is_wanted = bytes > 0 && self.room() > 0;
-            let is_in_doubt = is_wanted && self.reader.has_records() && !self.holding.may_send();
+            let has_ready = self.has_ready();
+            let is_wanted =
+                bytes > 0 && if has_ready { self.room() } else { self.reading_room() } > 0;
+            let has_records = has_ready || self.reader.has_records();
+            let is_in_doubt = is_wanted && has_records && !self.holding.may_send();
             let has_place = messages.capacity() > 0;
-            let appetite = Appetite { bytes, may_send: is_wanted && !is_in_doubt && has_place };
+            let may_send = is_wanted && !is_in_doubt && has_place;
+            let appetite = Appetite { bytes, may_send: may_send && !has_ready };
+            // A transaction that is under way frees memory for the next writes.
+            let is_listening =
+                self.commit.is_none() || !self.finishes().is_some_and(Finishes::is_full);
             let wake_at = self.wake_at(is_in_doubt, waived_at);
             tokio::select! {
                 biased;
-                () = &mut drain_begun, if self.ending.is_none() => self.ending = Some(Err(stopping_error())),
+                () = &mut drain_begun, if self.ending.is_none() => self.end(Err(stopping_error())),
                 change = self.membership.changes.recv() => match change {
                     Some(change) => self.change(change)?,
                     None => return Err(ErrorCode::UnknownServerError.into()),
@@ -162,10 +186,10 @@ impl SubscribeSession {
                     }
                 },
                 tracks = self.assigned.next() => self.reader.add(tracks?.into_iter())?,
-                results = or_never(self.commit.as_mut().map(|commit| &mut commit.results)) => {
-                    self.end_commit(results)?;
+                ended = or_never(self.commit.as_mut().map(|commit| &mut commit.ended)) => {
+                    self.end_commit(ended)?;
                 }
-                request = requests.try_next() => match request.map_err(unreadable)? {
+                request = requests.try_next(), if is_listening => match request.map_err(unreadable)? {
                     Some(request) => self.hear(request)?,
                     None => return Ok(()),
                 },
@@ -176,22 +200,18 @@ impl SubscribeSession {
                         permit.send(Ok((notice, None)));
                     }
                 },
+                () = self.room.ready(), if has_ready && may_send => self.send_ready(messages).await?,
                 event = self.reader.next(appetite) => self.take(event?, messages).await?,
                 () = or_never(wake_at.map(sleep_until)) => {}
             }
         }
     }
 
-    /// How many more records the client may get.
-    fn room(&self) -> usize {
-        match &self.pace {
-            _ if self.ending.is_some() => 0,
-            Some(pace) => {
-                let held_max = pace.held_max().max(self.options.concurrency);
-                held_max.min(PACED_RECORDS_MAX).saturating_sub(self.slots.held_count())
-            }
-            None => self.slots.room(),
-        }
+    /// No more is read, and the stream ends when the client has finished what it was sent.
+    fn end(&mut self, ending: Result<(), Error>) {
+        self.ending = Some(ending);
+        self.take_back_unsent(&self.slots.names());
+        self.plan_transaction();
     }
 
     /// Ends the stream of a client that may no longer be in the group.
@@ -208,7 +228,7 @@ impl SubscribeSession {
         let now = Instant::now();
         if self.is_commit_due(now) {
             self.tell_missing()?;
-            self.begin_commit();
+            self.begin_commit()?;
         }
         self.miss_acknowledgements(now)
     }
@@ -216,11 +236,12 @@ impl SubscribeSession {
     fn wake_at(&self, is_in_doubt: bool, waived_at: Option<Instant>) -> Option<Instant> {
         let idle_at = self.heard_at + self.options.idle_wait;
         let wakes = [
-            self.commit.is_none().then_some(self.commit_at),
+            self.commit.is_none().then(|| self.next_commit_at()),
             waived_at,
             is_in_doubt.then(|| Instant::now() + DOUBT_PAUSE),
             self.revocation.as_ref().and_then(Revocation::acknowledgements_until),
-            self.slots.is_waiting().then_some(idle_at),
+            self.is_owed().then_some(idle_at),
+            self.probing_until(),
             self.patience.until(),
         ];
         wakes.into_iter().flatten().min()
@@ -233,16 +254,25 @@ impl SubscribeSession {
         match request.message {
             Some(Asked::CreditBytes(bytes)) if bytes > 0 => self.credit.grant(bytes),
             Some(Asked::Ack(positions)) => self.acknowledge(positions),
-            Some(Asked::Done(records)) => self.finish(records),
+            Some(Asked::Done(records)) => self.done(records),
+            Some(Asked::Finish(finish)) => self.finish(finish),
             Some(Asked::Drain(proto::Drain {})) => {
-                self.ending = Some(Ok(()));
+                self.end(Ok(()));
                 Ok(())
             }
             Some(Asked::Pause(refs)) => self.pause(refs, true),
             Some(Asked::Resume(refs)) => self.pause(refs, false),
+            Some(Asked::Seek(_)) if self.finishing.is_some() => Err(Error::invalid_request(
+                "seek cannot follow finish, because writes would be repeated; reset the group instead",
+            )),
             Some(Asked::Seek(positions)) => {
                 for (name, offset) in self.positions(positions)? {
+                    if self.slots.is_revoking(&name) {
+                        continue;
+                    }
+                    self.take_back_unsent(std::slice::from_ref(&name));
                     self.slots.seek(&name, offset);
+                    self.keys.iter_mut().for_each(|keys| keys.forget_from(&name, offset));
                     // The reader finds the gap again, if it lies on the new way.
                     if matches!(self.detours.get(&name), Some(Detour::To(_))) {
                         self.detours.remove(&name);
@@ -360,6 +390,7 @@ impl SubscribeSession {
                     names.iter().filter(|name| !self.slots.has(name)).collect();
                 self.drop_partitions(|name| unplaced.contains(name));
                 self.tell_untold(|_| true)?;
+                self.take_back_unsent(&names);
                 self.slots.revoke(&names);
                 self.revocation = Some(Revocation::new(number, self.options.revocation_wait));
                 self.must_steer = true;
@@ -371,6 +402,7 @@ impl SubscribeSession {
                 self.tell_untold(|_| true)?;
                 (self.membership.member, self.told_epoch) = (member, None);
                 self.revocation = None;
+                self.abandon_finishes(|_| true)?;
                 self.drop_partitions(|_| true);
                 let names = self.slots.remove(true);
                 self.tell(Told::Gone(proto::PartitionsGone { partitions: refs(names) }))

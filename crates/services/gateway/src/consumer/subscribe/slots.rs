@@ -8,17 +8,21 @@
 //! The offsets keep this order; a seek moves no offset past an unfinished record but the last. Only acknowledged offsets are committed. The gap after the last
 //! record sent (transaction markers, aborted records, records removed by compaction) counts as acknowledged together with that record.
 
+mod abandoned;
 mod by_record;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_invariants::{Mutant, mutant};
 use thalweg_rpc::Error;
 use thalweg_types::Offset;
 
 use super::unfinished::Unfinished;
 use crate::convert::Name;
+use crate::groups::abandoned::Abandoned;
 use crate::groups::offsets::{GroupOffset, UNFINISHED_NOTE};
 use by_record::Style;
+pub(super) use by_record::{Standing, never_sent};
 
 /// One partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,6 +50,8 @@ struct Slot {
     /// Reading has gone on here after deleted records. Nothing is committed until an acknowledgement from here on shows that the client has
     /// read the warning, so that otherwise the next member gets it.
     skipped_to: Option<i64>,
+    /// What earlier members have noted at this offset, or what this one leaves for the next.
+    abandoned: Option<Abandoned>,
     is_paused: bool,
     is_revoking: bool,
 }
@@ -56,8 +62,12 @@ pub(super) struct Slots {
     slots: BTreeMap<Name, Slot>,
     /// The highest offset ever sent of each partition, even before a seek or in an earlier assignment. Late acknowledgements may reach it.
     furthest: BTreeMap<Name, i64>,
+    /// The same, as it was when the partition was last lost or moved.
+    furthest_before: BTreeMap<Name, i64>,
+    /// The stream has ended, and its last commit has the slots' `abandoned`.
+    is_abandoned: bool,
     /// The topics of partitions that were taken from the client before it had acknowledged their records.
-    pub(super) abandoned: BTreeSet<String>,
+    pub(super) unfinished_topics: BTreeSet<String>,
     style: Style,
     /// An `ack` has covered the last record sent. A client whose `ack`s are one short can never do that.
     has_acked_all: bool,
@@ -79,6 +89,7 @@ impl Slot {
             last_ack: None,
             is_full: false,
             skipped_to: None,
+            abandoned: None,
             is_paused: false,
             is_revoking: false,
         }
@@ -115,9 +126,14 @@ impl Slot {
         self.stuck == Some(self.acknowledged)
     }
 
-    fn position(&self) -> GroupOffset {
-        let note = if self.is_stuck() { UNFINISHED_NOTE } else { "" };
-        GroupOffset { metadata: note.to_owned(), ..GroupOffset::at(self.acknowledged) }
+    fn position(&self, is_abandoned: bool) -> GroupOffset {
+        let metadata = match self.abandoned.filter(|_| is_abandoned) {
+            Some(abandoned) => abandoned.to_string(),
+            None if self.is_stuck() => UNFINISHED_NOTE.to_owned(),
+            None => String::new(),
+        };
+        let offset = if mutant!(Mutant::M140) { self.sent } else { self.acknowledged };
+        GroupOffset { metadata, ..GroupOffset::at(offset.max(self.acknowledged)) }
     }
 
     fn settle(&mut self) {
@@ -132,6 +148,7 @@ impl Slots {
     /// Moves a partition to the position that was found, which `is_end` of its log. Returns whether the partition is new.
     pub(super) fn place(&mut self, name: &Name, offset: i64, is_end: bool) -> bool {
         let is_new = !self.has(name);
+        self.note_move(name);
         let slot = self.slots.entry(name.clone()).or_insert_with(|| Slot::at(offset));
         slot.move_to(offset);
         slot.committed = (!is_end).then_some(offset);
@@ -151,7 +168,8 @@ impl Slots {
     pub(super) fn remove(&mut self, all: bool) -> Vec<Name> {
         let removed = self.slots.extract_if(.., |_, slot| all || slot.is_revoking);
         let note = |(name, slot): (Name, Slot)| {
-            self.abandoned.extend(slot.is_waiting().then(|| name.0.clone()));
+            self.unfinished_topics.extend(slot.is_waiting().then(|| name.0.clone()));
+            self.furthest_before.extend(self.furthest.get(&name).map(|it| (name.clone(), *it)));
             name
         };
         removed.map(note).collect()
@@ -173,6 +191,7 @@ impl Slots {
 
     /// Goes on after a change of the log.
     pub(super) fn go_on(&mut self, name: &Name, offset: i64) {
+        self.note_move(name);
         if let Some(slot) = self.slots.get_mut(name) {
             let has_skipped = slot.skipped_to.is_some() || offset > slot.next;
             slot.jump_to(offset);
@@ -242,10 +261,36 @@ impl Slots {
 
     /// Moves the partition to `offset`. Once the records before it are finished, it is committed, even if it is below the committed offset.
     pub(super) fn seek(&mut self, name: &Name, offset: i64) {
+        self.note_move(name);
         if let Some(slot) = self.slots.get_mut(name).filter(|slot| !slot.is_revoking) {
             slot.jump_to(offset);
             slot.skipped_to = None;
         }
+    }
+
+    /// Leaves the records from `offset` on unread, which the client has not been sent.
+    pub(super) fn take_back(&mut self, name: &Name, offset: i64) {
+        if let Some(slot) = self.slots.get_mut(name) {
+            let kept = (slot.skipped_to, slot.abandoned);
+            slot.jump_to(offset);
+            (slot.skipped_to, slot.abandoned) = kept;
+        }
+    }
+
+    fn note_move(&mut self, name: &Name) {
+        self.furthest_before.extend(self.furthest.get(name).map(|it| (name.clone(), *it)));
+    }
+
+    pub(super) fn names(&self) -> Vec<Name> {
+        self.slots.keys().cloned().collect()
+    }
+
+    pub(super) fn is_paused(&self, name: &Name) -> bool {
+        self.slots.get(name).is_some_and(|slot| slot.is_paused)
+    }
+
+    pub(super) fn is_revoking(&self, name: &Name) -> bool {
+        self.slots.get(name).is_some_and(|slot| slot.is_revoking)
     }
 
     pub(super) fn revoke<'a>(&mut self, names: impl IntoIterator<Item = &'a Name>) {
@@ -280,10 +325,27 @@ impl Slots {
     /// The acknowledged positions that are not committed yet.
     pub(super) fn to_commit(&self) -> BTreeMap<Name, GroupOffset> {
         let is_new = |slot: &Slot| {
-            slot.committed != Some(slot.acknowledged) || slot.is_noted != slot.is_stuck()
+            slot.committed != Some(slot.acknowledged)
+                || slot.is_noted != slot.is_stuck()
+                || self.is_abandoned && slot.abandoned.is_some()
         };
         let news = self.slots.iter().filter(|(_, slot)| is_new(slot) && slot.skipped_to.is_none());
-        news.map(|(name, slot)| (name.clone(), slot.position())).collect()
+        news.map(|(name, slot)| (name.clone(), slot.position(self.is_abandoned))).collect()
+    }
+
+    pub(super) fn acknowledged(&self, name: &Name) -> i64 {
+        self.slots.get(name).map_or(0, |slot| slot.acknowledged)
+    }
+
+    /// The position for a partition that may be committed up to `offset`, unless that is nothing new.
+    pub(super) fn to_commit_at(&self, name: &Name, offset: i64) -> Option<GroupOffset> {
+        let slot = self.slots.get(name)?;
+        if offset == slot.acknowledged {
+            let is_new = slot.is_noted != slot.is_stuck() || self.is_abandoned;
+            return (is_new || slot.committed != Some(offset))
+                .then(|| slot.position(self.is_abandoned));
+        }
+        (slot.committed != Some(offset)).then(|| GroupOffset::at(offset))
     }
 
     /// Whether a partition cannot be read until its starting position is committed.

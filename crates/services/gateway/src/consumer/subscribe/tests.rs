@@ -35,6 +35,7 @@ use thalweg_types::{
 };
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::*;
@@ -316,14 +317,23 @@ impl Client {
         };
         let (stop, stopping) = watch::channel(false);
         let options = crate::GatewayOptions { unsent_bytes_max: 1 << 30, ..Default::default() };
+        let controller = thalweg_controller_client::ControllerClient::new(parts.controller.clone());
         let shared = Arc::new(Shared::new(parts, PATIENCE, Budgets::new(&options), stopping));
+        let registry = Arc::new(Registry::new(Arc::clone(&shared), controller));
         let (requests, asked) = mpsc::channel(16);
         let (told, messages) = mpsc::channel(messages::WAITING_MAX);
         let subscribed = tokio::spawn(async move {
             let deadline = Deadline::at(tokio::time::Instant::now() + 10 * PATIENCE);
             let context = CallContext::new(Arc::new(Caller::local()), deadline);
-            subscribe(shared, ReceiverStream::new(asked), context, ResponseRoom::default(), told)
-                .await
+            subscribe(
+                shared,
+                registry,
+                ReceiverStream::new(asked),
+                context,
+                ResponseRoom::default(),
+                told,
+            )
+            .await
         });
         let client =
             Self { logs, coordinator, requests, messages, subscribed, publisher, _stop: stop };

@@ -88,6 +88,10 @@ impl Unfinished {
         self.run_of(offset).is_some_and(|(end, run)| run.start < offset && offset + 1 < end)
     }
 
+    pub(super) fn has(&self, offset: i64) -> bool {
+        self.run_of(offset).is_some()
+    }
+
     pub(super) fn first(&self) -> Option<i64> {
         self.runs.first_key_value().map(|(_, run)| run.start)
     }

@@ -2,6 +2,7 @@
 //!
 //! | cause | symptom |
 //! |---|---|
+//! | poison record | members keep joining and leaving, and a committed offset does not move |
 //! | no members | the group has lag but no members |
 //! | rebalance storm | the group rebalances repeatedly, or is rebalancing in most samples |
 //! | open transaction | records wait behind a last stable offset that has not moved |
@@ -13,6 +14,7 @@
 //! | watch longer | the lag does not shrink, but the group has just rebalanced, or the watch was too short to see a commit |
 //! | idle member | a member has no partition |
 
+mod poison;
 mod queues;
 mod records;
 mod transactions;
@@ -46,11 +48,15 @@ pub(super) fn judge(watched: &Watched) -> Vec<proto::Diagnosis> {
     if last.r#type() == proto::GroupType::Share {
         return queues::judge(watched);
     }
+    let poison = poison::poison_record(watched);
     if last.members.is_empty() {
-        return vec![nobody(last)];
+        return vec![poison.unwrap_or_else(|| nobody(last))];
     }
     if last.state() == proto::GroupState::NotReady {
         return vec![not_ready(last)];
+    }
+    if let Some(poison) = poison {
+        return [poison].into_iter().chain(storm(watched)).collect();
     }
     let mut found = Vec::new();
     found.extend(storm(watched));

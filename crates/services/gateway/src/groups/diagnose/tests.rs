@@ -68,7 +68,7 @@ fn watched(rows: &[Row], members: &[&str]) -> Watched {
         unsettled_looks: 0,
         changes: 0,
         time: Duration::from_secs(12),
-        unfinished: BTreeMap::new(),
+        ..Watched::default()
     }
 }
 

@@ -222,3 +222,22 @@ async fn writes_share_a_batch_with_those_of_their_codec_and_keep_that_when_they_
         assert_eq!(codec(&alone), Some(CompressionType::Zstd));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn writes_to_a_distant_partition_wait_for_a_pause_and_not_for_a_round_trip() {
+    let (mut rig, _, [first, _held]) = Rig::busy().await;
+    let trip = Duration::from_millis(60);
+    (0..2).for_each(|_| drop(rig.write(1, LONG)));
+    sleep(trip).await;
+    first.store(0);
+    let _held = rig.expect([2]).await;
+    (0..3).for_each(|_| drop(rig.write(1, LONG)));
+    rig.expect([]).await;
+    sleep(DISTANT_PAUSE).await;
+    let _held = rig.expect([3]).await;
+
+    // Now it has stalled.
+    sleep(2 * trip).await;
+    let unsent = Err((ErrorCode::RequestTimedOut, Outcome::NotApplied));
+    assert_eq!(rig.write(1, SHORT).await.unwrap(), unsent);
+}

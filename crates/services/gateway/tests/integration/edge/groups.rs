@@ -464,7 +464,11 @@ async fn a_reset_of_a_topic_makes_a_group_where_there_was_none() {
     let rig = Rig::with_coordinator(&[("orders", 3)]).await;
     rig.produce(values("orders", &["a", "b"])).await;
     let scope = |partitions: &[i32]| {
-        vec![admin::ResetScope { topic: "orders".to_owned(), partitions: partitions.to_vec() }]
+        vec![admin::ResetScope {
+            topic: "orders".to_owned(),
+            partitions: partitions.to_vec(),
+            offsets: Vec::new(),
+        }]
     };
     let request = admin::ResetGroupOffsetsRequest {
         scopes: scope(&[0, 2]),
@@ -505,7 +509,11 @@ async fn a_group_with_members_is_neither_reset_nor_deleted() {
 #[tokio::test]
 async fn resets_that_say_nothing_or_nonsense_are_refused() {
     let rig = Rig::with_coordinator(&[("orders", 1)]).await;
-    let scope = |topic: &str| admin::ResetScope { topic: topic.to_owned(), partitions: vec![] };
+    let scope = |topic: &str| admin::ResetScope {
+        topic: topic.to_owned(),
+        partitions: vec![],
+        offsets: Vec::new(),
+    };
     let latest = || reset("g", To::Latest(true));
     let cases = [
         (admin::ResetGroupOffsetsRequest { to: None, ..latest() }, ErrorCode::InvalidRequest),

@@ -21,7 +21,11 @@ impl Bench {
 
     fn link(&mut self, node: i32) -> LinkId {
         let start = |_| tokio::spawn(std::future::pending::<()>()).abort_handle();
-        self.lanes.open_link(NodeId(node), format!("node-{node}:9190"), start)
+        self.lanes.open_link(
+            Way { node: NodeId(node), stripe: 0 },
+            format!("node-{node}:9190"),
+            start,
+        )
     }
 
     fn add(&mut self, name: &'static str) -> (Ticket, oneshot::Receiver<Verdict>) {

@@ -1,15 +1,14 @@
-//! Keeps a session's reader at the offsets that its slots want, sends the records, and goes on when a log has changed under the group.
+//! Keeps a session's reader at the offsets that its slots want, and goes on when a log has changed under the group.
 
-use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::{OffsetQuery, Position};
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
 use tokio::time::Instant;
 
 use super::SubscribeSession;
-use crate::consumer::messages::subscribed;
-use crate::consumer::reader::{Cause, Cut, Event, Gap, Track};
+use crate::consumer::reader::{Cause, Event, Gap, Track};
 use crate::consumer::subscribe::Messages;
+use crate::consumer::subscribe::keys::Keys;
 use crate::consumer::subscribe::options::Reset;
 use crate::convert::Name;
 
@@ -34,14 +33,18 @@ impl SubscribeSession {
     pub(super) fn drop_partitions(&mut self, is_meant: impl Fn(&Name) -> bool) {
         self.assigned.retain(|name| !is_meant(name));
         self.detours.retain(|name, _| !is_meant(name));
+        self.keys.iter_mut().for_each(|keys| keys.retain(|name| !is_meant(name)));
         self.reader.retain(|partition| !is_meant(&name_of(partition)));
     }
 
     /// Call it before every wait.
     pub(super) fn steer(&mut self) {
         let mut anew = Vec::new();
+        let finishes = self.finishing.as_ref().map(|it| &it.finishes);
         self.detours.retain(|name, detour| match *detour {
+            _ if finishes.is_some_and(|it| it.has(|written| written == name)) => true,
             Detour::To(position) if !self.slots.is_waiting_from(name, position.offset.0) => {
+                self.keys.iter_mut().for_each(|keys| keys.forget_from(name, position.offset.0));
                 self.slots.go_on(name, position.offset.0);
                 if let Some(partition) = partition_of(name) {
                     self.reader.go_on(&partition, position);
@@ -63,12 +66,14 @@ impl SubscribeSession {
                 if self.options.reset == Reset::Refuse { Reset::Refuse } else { Reset::Earliest },
             );
         }
+        self.must_steer |= self.keys.as_mut().is_some_and(Keys::take_reopened);
         // The events come first, or the reader would be sent back to where it has just found a gap.
         if !self.reader.has_events() && std::mem::take(&mut self.must_steer) {
             self.reader.steer(|partition| {
                 let name = name_of(partition);
-                let next =
-                    self.slots.wanted(&name).filter(|_| !self.detours.contains_key(&name))?;
+                let is_full = self.keys.as_ref().is_some_and(|keys| keys.is_full(&name));
+                let is_read = !is_full && !self.detours.contains_key(&name);
+                let next = self.slots.wanted(&name).filter(|_| is_read)?;
                 Some((next..Offset::MAX, usize::MAX))
             });
         }
@@ -105,7 +110,7 @@ impl SubscribeSession {
             let earlier_id = self.topic_ids.insert(partition.topic.clone(), topic_id);
             let is_other = earlier_id.is_some_and(|id| id != topic_id);
             // Only a new stream is safe from the late acknowledgement of a record that had the same offset.
-            if is_other && self.slots.abandoned.contains(&name.0) {
+            if is_other && self.slots.unfinished_topics.contains(&name.0) {
                 let message = format!("topic {} was created again; subscribe again", name.0);
                 return Err(Error::new(ErrorCode::BrokerNotAvailable, message).not_applied());
             }
@@ -119,6 +124,10 @@ impl SubscribeSession {
                 (false, _) => {}
                 (true, true) => drop(self.untold.insert(name.clone(), offset)),
                 (true, false) => positions.push((name.clone(), offset)),
+            }
+            self.keys.iter_mut().for_each(|keys| keys.forget_from(&name, 0));
+            if let Some(abandoned) = self.assigned.abandoned.remove(&name) {
+                self.slots.inherit(&name, abandoned);
             }
             if query == Some(OffsetQuery::Earliest) {
                 self.slots.commit_start(&name);
@@ -156,39 +165,9 @@ impl SubscribeSession {
         );
         self.warn(message)
     }
-
-    async fn send_records(&mut self, messages: &Messages) -> Result<(), Error> {
-        // The wait for the records or for the client may have outlasted the lease.
-        if !self.holding.may_send() {
-            return Ok(());
-        }
-        let (room, slots) = (self.room(), &self.slots);
-        let cut = self.reader.cut(room, |partition| slots.room_in(&name_of(partition))).await?;
-        let Some(Cut { mut pieces, mut lease }) = cut else { return Ok(()) };
-        if !self.slots.is_waiting() {
-            self.heard_at = Instant::now();
-        }
-        let has_room_to_list = self.slots.has_room_to_list();
-        for piece in &pieces {
-            let (name, proto::FetchedPartition { next_offset, .. }) = (piece.name(), &piece.answer);
-            self.slots.sent(&name, piece.records_end, Offset(*next_offset));
-            self.slots.hold(&name, &piece.offsets, has_room_to_list);
-            self.must_steer |= self.slots.wanted(&name).is_none();
-        }
-        pieces.retain(|piece| piece.bytes > 0);
-        let charged_bytes = pieces.iter().map(|piece| piece.bytes as u64).sum();
-        if charged_bytes > 0 {
-            self.credit.charge(charged_bytes);
-            let message = subscribed(pieces, charged_bytes);
-            lease.resize(message.0.len());
-            // The send fails only if the client is gone, which ends the stream.
-            let _ = messages.send(Ok((message, Some(lease)))).await;
-        }
-        Ok(())
-    }
 }
 
-fn name_of(partition: &TopicPartition) -> Name {
+pub(super) fn name_of(partition: &TopicPartition) -> Name {
     (partition.topic.to_string(), partition.partition.0)
 }
 

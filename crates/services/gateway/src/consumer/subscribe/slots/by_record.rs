@@ -35,6 +35,15 @@ pub(super) enum Style {
     ByRecord,
 }
 
+/// What a record that the client names is to the member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Standing {
+    Held,
+    /// It may have been sent before its partition was lost or moved.
+    Lost,
+    Other,
+}
+
 impl Slots {
     /// Lists records that were sent. Call [`Self::has_room_to_list`] once for each message.
     pub(crate) fn hold(&mut self, name: &Name, offsets: &[i64], has_room: bool) {
@@ -85,6 +94,17 @@ impl Slots {
             self.has_reopened |= slot.advance();
         }
         Ok(())
+    }
+
+    /// `is_unsent`: the record is listed, but still waits for its key.
+    pub(crate) fn standing(&self, name: &Name, offset: i64, is_unsent: bool) -> Standing {
+        if !is_unsent && self.slots.get(name).is_some_and(|slot| slot.unfinished.has(offset)) {
+            Standing::Held
+        } else if self.furthest_before.get(name).is_some_and(|furthest| offset < *furthest) {
+            Standing::Lost
+        } else {
+            Standing::Other
+        }
     }
 
     /// How many more records may be sent, of all partitions together.
@@ -151,7 +171,7 @@ impl Slot {
     }
 }
 
-fn never_sent((topic, partition): &Name, offset: i64, furthest: Option<i64>) -> Error {
+pub(crate) fn never_sent((topic, partition): &Name, offset: i64, furthest: Option<i64>) -> Error {
     let sent = match furthest {
         Some(end) => format!("only records before offset {end}"),
         None => "no record".to_owned(),
