@@ -151,3 +151,14 @@ fn calls_beyond_the_limit_do_not_wait() {
     assert!(world.waits(waiting));
     assert_eq!(world.granted(refused), Err(Refusal::StillEnding));
 }
+
+#[test]
+fn the_id_of_a_subscriber_expires_within_minutes() {
+    let mut world = World::new();
+    for id in ["__finish/g/member", "other"] {
+        world.init_id(id).unwrap();
+    }
+    world.reload();
+    world.pass(5 * 60_000);
+    assert!(world.core.iter().map(|(id, _)| id.as_str()).eq(["other"]));
+}

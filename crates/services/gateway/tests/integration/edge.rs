@@ -20,3 +20,4 @@ mod subscribing_classic;
 mod surface;
 pub(crate) mod transactions;
 mod twins;
+mod working;

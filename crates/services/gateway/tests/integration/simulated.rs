@@ -10,14 +10,17 @@
 //! | Counted bytes stay within the budget. | `run` |
 //! | A client that reads gets its next message within a bound. | `client` |
 //! | No record is passed over unannounced. | `progress`, and for commits `coordinator` |
+//! | The writes of `finish` take effect once, with their offsets. | `ledger`, in the runs of `processors` |
 
 mod broker;
 mod calls;
 mod client;
 mod coordinator;
+mod ledger;
 mod log;
 mod member;
 mod process;
+mod processors;
 mod progress;
 mod report;
 mod run;
@@ -30,8 +33,8 @@ use thalweg_invariants::Mutant;
 use process::Trace;
 use report::{Event, Rule};
 
-const SEEDS: u64 = 12;
-const BUG_SEEDS_MAX: u64 = 20;
+const SEEDS: u64 = 16;
+const BUG_SEEDS_MAX: u64 = 26;
 
 #[test]
 fn the_rules_hold_on_many_seeds() {
@@ -71,9 +74,12 @@ fn each_rule_finds_its_planted_bug() {
         (Mutant::M136, Rule::WithinBudget),
         (Mutant::M137, Rule::ServedInTime),
         (Mutant::M138, Rule::NothingPassedOver),
+        (Mutant::M140, Rule::ExactlyOnce),
     ] {
-        let mut violations =
-            (1..=BUG_SEEDS_MAX).filter_map(|seed| Trace::of(seed, Some(bug)).violation());
+        let suits = |seed: &u64| run::has_processors(*seed) == (rule == Rule::ExactlyOnce);
+        let mut violations = (1..=BUG_SEEDS_MAX)
+            .filter(suits)
+            .filter_map(|seed| Trace::of(seed, Some(bug)).violation());
         let found = violations.find(|what| what.starts_with(&format!("{rule:?}")));
         println!("{}: {found:?}", bug.name());
         assert!(found.is_some(), "not found: {}", bug.meaning());

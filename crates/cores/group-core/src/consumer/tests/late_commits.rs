@@ -116,3 +116,25 @@ fn epochs_that_a_compacted_log_has_lost_do_not_count() {
     assert_eq!(commit(&mut world, 1, 1, 5), STALE);
     assert_eq!(commit(&mut world, 3, 1, 5), ErrorCode::None);
 }
+
+#[test]
+fn after_a_running_reset_no_commit_of_a_member_lands_even_without_its_epoch() {
+    let mut world = after_two_rebalances();
+    assert_eq!(
+        commit(&mut world, thalweg_types::coordination::RESETTING_EPOCH, 0, 2),
+        ErrorCode::None
+    );
+    assert_eq!(
+        [3, -1].map(|epoch| commit(&mut world, epoch, 0, 9)),
+        [ErrorCode::UnknownMemberId; 2]
+    );
+    assert_eq!(world.refused(&beat("a", 3)), ErrorCode::UnknownMemberId);
+    let epoch = world.accepted(&join("a", &["t"])).member_epoch.0;
+    assert_eq!(commit(&mut world, 3, 0, 9), STALE);
+    assert_eq!(commit(&mut world, epoch, 0, 3), ErrorCode::None);
+    world.check_log();
+
+    world.accepted(&beat("a", -1));
+    world.pass(60_000);
+    assert_eq!(commit(&mut world, -1, 0, 9), ErrorCode::None);
+}

@@ -319,7 +319,7 @@ impl Client {
         let options = crate::GatewayOptions { unsent_bytes_max: 1 << 30, ..Default::default() };
         let controller = thalweg_controller_client::ControllerClient::new(parts.controller.clone());
         let shared = Arc::new(Shared::new(parts, PATIENCE, Budgets::new(&options), stopping));
-        let registry = Arc::new(Registry::new(Arc::clone(&shared), controller));
+        let registry = Arc::new(crate::registry::Registry::new(Arc::clone(&shared), controller));
         let (requests, asked) = mpsc::channel(16);
         let (told, messages) = mpsc::channel(messages::WAITING_MAX);
         let subscribed = tokio::spawn(async move {

@@ -315,3 +315,13 @@ fn the_first_commit_in_an_added_partition_is_progress() {
     begun.first.partitions[1].committed_offset = None;
     assert_eq!((kinds(&begun), rules::committed(&begun)), (vec![Kind::KeepsUp], 15));
 }
+
+#[test]
+fn members_that_come_and_go_while_an_offset_stands_still_point_to_a_poison_record() {
+    let rows = [row(0, "a", (100, 1_100), (200, 1_300)), row(1, "a", (37, 1_000), (37, 1_300))];
+    let restarted = Watched { departures: 2, ..watched(&rows, &["a"]) };
+    assert!(!kinds(&restarted).contains(&Kind::PoisonRecord));
+    let found = rules::judge(&Watched { departures: 3, ..restarted }).remove(0);
+    assert_eq!((found.kind(), found.partition), (Kind::PoisonRecord, 1));
+    assert!(found.finding.contains("stayed at offset 37"), "{found:?}");
+}

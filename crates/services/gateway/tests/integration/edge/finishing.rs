@@ -26,13 +26,13 @@ fn done_in(topic: &str, offset: i64) -> Asked {
 }
 
 /// The records of the next message that has some, each as its partition and offset.
-async fn next_records(member: &mut Member) -> Vec<(i32, i64)> {
+pub(crate) async fn next_records(member: &mut Member) -> Vec<(i32, i64)> {
     let message = member.until(|it| if let Told::Records(it) = it { Some(it) } else { None }).await;
     let records = message.partitions.iter().flat_map(|one| &one.records);
     records.map(|record| (record.partition, record.offset)).collect()
 }
 
-async fn failure(member: &mut Member) -> Error {
+pub(crate) async fn failure(member: &mut Member) -> Error {
     loop {
         if let Err(error) = member.next().await {
             return error;

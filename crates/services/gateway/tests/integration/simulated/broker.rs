@@ -20,11 +20,11 @@ use thalweg_types::{
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::log::Log;
-use super::world::{SharedWorld, TOPICS, World};
+use super::world::{Outage, SharedWorld, TOPICS, World};
 
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 
-pub(super) struct Brokers(pub(super) SharedWorld);
+pub(super) struct Brokers(pub(super) SharedWorld, pub(super) Outage);
 
 /// The topics that the names stood for when a call began.
 #[derive(Clone, Copy)]
@@ -133,11 +133,25 @@ impl BrokerPort for Brokers {
         Ok(end.map(|end| EpochEnd { epoch: end.epoch, end_offset: end.end_offset }))
     }
 
-    // Readers need none of the rest.
-
-    async fn produce(&self, _: ProduceCall) -> Result<Produced, Error> {
-        unreachable!()
+    /// Only for the writes of `finish`.
+    async fn produce(&self, call: ProduceCall) -> Result<Produced, Error> {
+        let writing = async {
+            self.1.travel(&self.0).await;
+            let id = call.transaction.as_ref().unwrap().id.as_str();
+            let written = self.0.lock().ledger.write(id, &call.batch);
+            self.1.travel(&self.0).await;
+            written
+        };
+        let written = timeout_at(Instant::now() + call.timeout, writing).await;
+        written.unwrap_or(Err(ErrorCode::RequestTimedOut))?;
+        if self.0.lock().dice.one_in(40) {
+            return Err(ErrorCode::NetworkException.into());
+        }
+        let (base_offset, log_start_offset) = (Offset::ZERO, Offset::ZERO);
+        Ok(Produced { base_offset, log_start_offset, log_append_time: None, duplicate: false })
     }
+
+    // The clients need none of the rest.
 
     async fn write_marker(
         &self,

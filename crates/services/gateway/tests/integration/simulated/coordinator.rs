@@ -1,5 +1,7 @@
 //! The real rules of groups, hosted in memory. The world judges every offset that they store.
 
+use std::sync::Arc;
+
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use thalweg_group_core::request::ListGroups;
@@ -16,14 +18,18 @@ use thalweg_types::{
     ErrorCode, GroupId, Moment, NodeId, Offset, Timestamp, TopicId, TopicName, TopicPartition,
     TransactionProtocol, TransactionalId, Uuid,
 };
-use tokio::time::sleep;
 
-use super::world::{SharedWorld, TOPICS, World};
+use super::processors;
+use super::report::Event;
+use super::world::{Outage, SharedWorld, TOPICS, World};
 
 pub(super) struct Coordinator {
     world: SharedWorld,
     core: Mutex<Groups>,
 }
+
+/// One gateway's way to the coordinator.
+pub(super) struct Line(pub(super) Arc<Coordinator>, pub(super) Outage);
 
 struct Asking<'a>(&'a Coordinator, groups::Client);
 
@@ -38,9 +44,40 @@ impl Coordinator {
     }
 
     pub(super) fn advance(&self) {
-        let (world, mut core) = (self.world.lock(), self.core.lock());
-        core.handle_metadata(&*world, now(&world));
-        core.handle_deadline(&*world, now(&world));
+        let world = &mut *self.world.lock();
+        self.core.lock().handle_metadata(world, now(world));
+        self.core.lock().handle_deadline(world, now(world));
+        if world.ledger.advance() {
+            world.report.meet(Event::TimedOut);
+        }
+        self.write_markers(world);
+    }
+
+    fn write_markers(&self, world: &mut World) {
+        for marker in std::mem::take(&mut world.ledger.markers) {
+            let client = groups::Client { id: "".into(), host: "".into(), claim: None };
+            self.decide(world, client, groups::Request::WriteMarker(marker));
+        }
+    }
+
+    /// The consumer protocol answers every call at once.
+    fn decide(
+        &self,
+        world: &mut World,
+        client: groups::Client,
+        request: groups::Request,
+    ) -> groups::Response {
+        let call = GroupCall { token: Token(0), client, fresh: Uuid::ZERO, request };
+        let mut effects = self.core.lock().handle(call, world, now(world));
+        for record in effects.records {
+            let groups::Record::Offset(key, Some(stored)) = record else { continue };
+            let (partition, offset) = (key.partition.0 as usize, stored.offset.0);
+            match key.group.as_str() {
+                processors::GROUP => world.ledger.offsets[partition] = offset,
+                group => world.commit(group, partition, offset),
+            }
+        }
+        effects.answers.pop().unwrap().1
     }
 }
 
@@ -49,7 +86,7 @@ fn now(world: &World) -> Now {
     Now::assumed(Moment(ms as u64), Timestamp(ms as i64))
 }
 
-impl CoordinatorPort for Coordinator {
+impl CoordinatorPort for Line {
     fn call<'a>(
         &'a self,
         _: CoordinatorKey<'a>,
@@ -58,13 +95,28 @@ impl CoordinatorPort for Coordinator {
         version: i16,
     ) -> BoxFuture<'a, Result<Response, Error>> {
         let client = groups::Client { id: "".into(), host: "".into(), claim: client.claim };
-        let [there, back] = [(); 2].map(|()| self.world.lock().dice.delay());
+        let Self(coordinator, outage) = self;
+        let world = &coordinator.world;
         Box::pin(async move {
-            sleep(there).await;
-            let response =
-                Box::pin(answer_group_call(&Asking(self, client), version, request)).await;
-            sleep(back).await;
-            Ok(response.unwrap())
+            outage.travel(world).await;
+            if matches!(request, Request::DescribeTransactions(_)) {
+                return Err(ErrorCode::TransactionalIdNotFound.into());
+            }
+            let answer = world.lock().ledger.answer(&request);
+            coordinator.write_markers(&mut world.lock());
+            let is_lost = (answer.is_some() || matches!(request, Request::TxnOffsetCommit(_)))
+                && world.lock().dice.one_in(30);
+            let asking = Asking(coordinator, client);
+            let response = match answer {
+                Some(response) => response,
+                None => Box::pin(answer_group_call(&asking, version, request)).await.unwrap(),
+            };
+            outage.travel(world).await;
+            if is_lost {
+                world.lock().report.meet(Event::AnswerLost);
+                return Err(ErrorCode::NetworkException.into());
+            }
+            Ok(response)
         })
     }
 
@@ -96,27 +148,35 @@ impl Topics for World {
 }
 
 impl Cores for Asking<'_> {
-    /// The consumer protocol answers every call at once.
     async fn ask_group(&self, group: &str, request: groups::Request) -> groups::Response {
         let mut world = self.0.world.lock();
-        if let groups::Request::FetchOffsets(fetch) = &request {
+        if let groups::Request::FetchOffsets(fetch) = &request
+            && let Some(work) = world.groups.get_mut(group)
+        {
             for partition in fetch.topics.iter().flatten().flat_map(|topic| &topic.partitions) {
-                world.groups.get_mut(group).unwrap().assignments[partition.0 as usize] += 1;
+                work.assignments[partition.0 as usize] += 1;
             }
         }
-        let call =
-            GroupCall { token: Token(0), client: self.1.clone(), fresh: Uuid::ZERO, request };
-        let mut effects = self.0.core.lock().handle(call, &*world, now(&world));
-        for record in effects.records {
-            if let groups::Record::Offset(key, Some(stored)) = record {
-                world.commit(group, key.partition.0 as usize, stored.offset.0);
-            }
-        }
-        effects.answers.pop().unwrap().1
+        self.0.decide(&mut world, self.1.clone(), request)
     }
 
     fn topic(&self, name: &str) -> Option<TopicFacts> {
         self.0.world.lock().topic(name)
+    }
+
+    fn offsets_partition(&self, _: &str) -> Option<TopicPartition> {
+        let topic = TopicName::new(thalweg_types::OFFSETS_TOPIC).unwrap();
+        Some(TopicPartition { topic, partition: thalweg_types::PartitionIndex(0) })
+    }
+
+    async fn verify(
+        &self,
+        id: TransactionalId,
+        producer: Producer,
+        _: TopicPartition,
+        _: TransactionProtocol,
+    ) -> Result<(), ErrorCode> {
+        self.0.world.lock().ledger.enter(id.as_str(), producer.epoch)
     }
 
     // Members need none of the rest.
@@ -145,21 +205,7 @@ impl Cores for Asking<'_> {
         unreachable!()
     }
 
-    fn offsets_partition(&self, _: &str) -> Option<TopicPartition> {
-        unreachable!()
-    }
-
     async fn ask_transaction(&self, _: transactions::Request) -> transactions::Response {
-        unreachable!()
-    }
-
-    async fn verify(
-        &self,
-        _: TransactionalId,
-        _: Producer,
-        _: TopicPartition,
-        _: TransactionProtocol,
-    ) -> Result<(), ErrorCode> {
         unreachable!()
     }
 

@@ -11,6 +11,7 @@ pub(super) enum Rule {
     WithinBudget,
     ServedInTime,
     NothingPassedOver,
+    ExactlyOnce,
     /// Without it, a gateway could keep the others by sending every record, or by failing every call.
     NothingUnfounded,
 }
@@ -36,6 +37,7 @@ events! {
     Read ReadFiltered ReadAddedPartition CaughtUp Fetched Streamed Searched Subscribed Sought Committed
     FailedForTrimmed FailedForReplaced FailedForErased FailedForDeleted Warned
     SkippedTrimmed SkippedReplaced SkippedErased
+    Finished TimedOut AnswerLost GatewayKilled GatewayPaused ProcessorKilled
 }
 
 #[derive(Default)]

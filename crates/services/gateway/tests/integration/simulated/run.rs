@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use thalweg_access::Authorizer;
 use thalweg_env::SimClock;
 use thalweg_env::simulation::Simulation;
-use thalweg_gateway::{Gateway, GatewayOptions, Metrics, Parts};
+use thalweg_gateway::{Gateway, GatewayHandle, GatewayOptions, Metrics, Parts};
 use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::{Feed, controllers};
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
@@ -24,9 +24,10 @@ use tower::ServiceExt as _;
 
 use super::broker::Brokers;
 use super::client::{Client, MESSAGE_BYTES_MAX};
-use super::coordinator::Coordinator;
+use super::coordinator::{Coordinator, Line};
+use super::processors;
 use super::report::{Event, Report, Rule};
-use super::world::{STEP_TIME, SharedWorld, VALUE_BYTES_MAX, World};
+use super::world::{Outage, STEP_TIME, SharedWorld, VALUE_BYTES_MAX, World};
 
 const STEPS: usize = 500;
 /// The time that the clients then have to read everything.
@@ -43,6 +44,10 @@ const CALLS_BYTES: usize = CLIENTS * (22 << 10);
 const ALLOWANCE_BYTES: usize = VALUE_BYTES_MAX + (1 << 10);
 const _: () = assert!(MESSAGE_BYTES_MAX as usize <= VALUE_BYTES_MAX);
 
+pub(super) fn has_processors(seed: u64) -> bool {
+    seed.is_multiple_of(4)
+}
+
 /// The thread is new, so its hash maps get their keys from the seed.
 pub(super) fn run_seed(seed: u64) {
     let simulate = move || {
@@ -50,7 +55,10 @@ pub(super) fn run_seed(seed: u64) {
         let refuse = |_| Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) }) as _;
         let _no_controller = Network::begin(Arc::new(refuse));
         let mut runtime = tokio::runtime::Builder::new_current_thread();
-        runtime.enable_all().start_paused(true).build().unwrap().block_on(run(seed)).print();
+        let run = async {
+            if has_processors(seed) { processors::run(seed).await } else { run(seed).await }
+        };
+        runtime.enable_all().start_paused(true).build().unwrap().block_on(Box::pin(run)).print();
     };
     std::thread::spawn(simulate).join().unwrap();
 }
@@ -59,27 +67,15 @@ async fn run(seed: u64) -> Report {
     let (feed, publisher) = Feed::manual(Image::default());
     let world = Arc::new(Mutex::new(World::new(seed, publisher)));
     let coordinator = Arc::new(Coordinator::new(world.clone()));
-    let (registry, clock) = (Registry::new(), Arc::new(SimClock::new(Timestamp(0))));
-    let parts = Parts {
-        broker: Arc::new(Brokers(world.clone())),
-        coordinators: coordinator.clone(),
-        authorizer: Authorizer::new(feed.clone(), clock.clone()),
-        feed,
-        controller: controllers(vec!["127.0.0.1:21000".to_owned()]).unwrap(),
-        session: None,
-        audit: thalweg_audit::Recorder::new(clock.clone()),
-        clock,
-        metrics: Arc::new(Metrics::register(&registry)),
-    };
+    let registry = Registry::new();
     let options = GatewayOptions {
         unsent_bytes_max: BUDGET_BYTES,
         calls: thalweg_gateway::calls_budget(CALLS_BYTES),
-        lag_interval: Duration::ZERO,
         ..Default::default()
     };
-    // Nobody calls its port. Each user has a server in memory in front of its services.
-    let address = "127.0.0.1:0".parse().unwrap();
-    let gateway = Gateway::serve(address, options.clone(), parts).await.unwrap();
+    let parts = (feed, &registry, Outage::default());
+    let gateway = serve(&world, &coordinator, parts, options.clone()).await;
+    // Each user has a server in memory in front of the gateway's services.
     let servers: [_; USERS] = std::array::from_fn(|user| {
         let services = gateway.services().wrapped(|service| called_by(service, user));
         Server::new(options.server.clone()).serve_in_memory(services)
@@ -128,6 +124,29 @@ async fn run(seed: u64) -> Report {
     std::mem::take(&mut world.lock().report)
 }
 
+/// Nobody calls its port.
+pub(super) async fn serve(
+    world: &SharedWorld,
+    coordinator: &Arc<Coordinator>,
+    (feed, registry, outage): (Feed, &Registry, Outage),
+    options: GatewayOptions,
+) -> GatewayHandle {
+    let clock = Arc::new(SimClock::new(Timestamp(0)));
+    let parts = Parts {
+        broker: Arc::new(Brokers(world.clone(), outage.clone())),
+        coordinators: Arc::new(Line(coordinator.clone(), outage)),
+        authorizer: Authorizer::new(feed.clone(), clock.clone()),
+        feed,
+        controller: controllers(vec!["127.0.0.1:21000".to_owned()]).unwrap(),
+        session: None,
+        audit: thalweg_audit::Recorder::new(clock.clone()),
+        clock,
+        metrics: Arc::new(Metrics::register(registry)),
+    };
+    let options = GatewayOptions { lag_interval: Duration::ZERO, ..options };
+    Gateway::serve("127.0.0.1:0".parse().unwrap(), options, parts).await.unwrap()
+}
+
 fn check_budget(world: &SharedWorld, registry: &Registry, limits: [usize; 3]) {
     let (metrics, mut world) = (registry.encode().unwrap(), world.lock());
     let gauge = |name: &str| -> usize {
@@ -155,7 +174,7 @@ fn called_by(service: GrpcService, user: usize) -> GrpcService {
 }
 
 /// The window decides how much the gateway has to keep for a client that stalls.
-fn connect(server: MemoryConnector, window_bytes: u32) -> Channel {
+pub(super) fn connect(server: MemoryConnector, window_bytes: u32) -> Channel {
     let connect = tower::service_fn(move |_| {
         let server = server.clone();
         async move { server.connect().await.map(TokioIo::new) }

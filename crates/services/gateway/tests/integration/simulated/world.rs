@@ -16,6 +16,7 @@ use thalweg_types::{
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::ledger::Ledger;
 use super::log::{Log, Step};
 use super::member::Work;
 use super::report::{Event, Report, Violation};
@@ -33,6 +34,7 @@ pub(super) type SharedWorld = Arc<Mutex<World>>;
 pub(super) struct World {
     pub(super) topics: [Topic; 2],
     pub(super) groups: BTreeMap<String, Work>,
+    pub(super) ledger: Ledger,
     pub(super) step: Step,
     /// The changes are over, and every client reads to the end.
     pub(super) is_calm: bool,
@@ -58,6 +60,7 @@ impl World {
         let mut world = Self {
             topics: Default::default(),
             groups: BTreeMap::new(),
+            ledger: Ledger::default(),
             step: 0,
             is_calm: false,
             changed: watch::Sender::new(()),
@@ -85,6 +88,17 @@ impl World {
         match self.topics[topic].partition_count {
             0 => self.create(topic),
             count => self.change(topic, self.dice.below(count)),
+        }
+        self.changed.send_replace(());
+    }
+
+    /// Writes to the first topic, and perhaps adds a partition to it.
+    pub(super) fn advance_without_losses(&mut self) {
+        self.step += 1;
+        self.write(0, self.dice.below(self.topics[0].partition_count));
+        if self.topics[0].partition_count < PARTITIONS_MAX && self.dice.one_in(300) {
+            let added = self.add_partition(0);
+            self.publish(vec![added]);
         }
         self.changed.send_replace(());
     }
@@ -274,5 +288,23 @@ impl Dice {
     /// For one way between the gateway and another node. A few are long enough for the logs to change meanwhile.
     pub(super) fn delay(&self) -> Duration {
         Duration::from_millis(if self.one_in(20) { 300 } else { self.pick([1, 2, 10]) })
+    }
+}
+
+/// Until when one gateway's writes and calls to the coordinator neither leave nor return.
+#[derive(Clone, Default)]
+pub(super) struct Outage(Arc<Mutex<Option<Instant>>>);
+
+impl Outage {
+    pub(super) fn begin(&self, time: Duration) {
+        *self.0.lock() = Some(Instant::now() + time);
+    }
+
+    /// One way of a call.
+    pub(super) async fn travel(&self, world: &SharedWorld) {
+        let delay = world.lock().dice.delay();
+        tokio::time::sleep(delay).await;
+        let until = *self.0.lock();
+        tokio::time::sleep_until(until.unwrap_or_else(Instant::now)).await;
     }
 }
