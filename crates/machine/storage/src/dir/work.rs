@@ -204,7 +204,7 @@ impl Inner {
             // These shares are large, so one or two threads keep most disks busy. But a thread
             // copies less than a fast disk takes, so a large backlog gets one for each core, up to
             // four.
-            let backlog = self.shared.tail_budget.unwritten_bytes() as u64 / WORKER_BYTES;
+            let backlog = self.shared.tail_budget.unwritten_bytes() / WORKER_BYTES;
             let spare = self.workers() / 4;
             let workers = logs.len().div_ceil(FEW_LOGS / 2).max(spare.min(backlog as usize));
             let share = logs.len().div_ceil(workers.clamp(1, self.workers()));

@@ -3,7 +3,6 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use futures_util::{Stream, TryStreamExt as _, stream};
 use thalweg_proto::internal::broker::v1 as proto;
@@ -113,27 +112,11 @@ pub(super) async fn run(
 async fn in_frames(shared: &Arc<Shared>, id: LinkId, connection: Connection) -> Result<(), Error> {
     let (mut responses, sender) = connection.split(MESSAGE_BYTES_MAX);
     let mut outbound = Outbound { shared: Arc::clone(shared), id, accepted: None, was_idle: false };
-    let mut pause = Box::pin(tokio::time::sleep(Duration::ZERO));
-    let knob =
-        |name, default| std::env::var(name).map_or(default, |it| it.parse().unwrap_or(default)); // KNOB
-    let (crowd, pause_us): (u64, u64) = (knob("K_CROWD", 4), knob("K_PAUSE", 0)); // KNOB
-    let mut next_at = Instant::now();
     let frames = stream::poll_fn(move |context| {
-        if Instant::now() < next_at
-            && outbound.shared.with(|lanes| lanes.unanswered_count(id)) >= crowd as usize
-        {
-            pause.as_mut().reset(next_at);
-            ready!(pause.as_mut().poll(context));
-        }
         match ready!(wire::appends::poll_frame(&mut outbound, context)) {
             // The broker would take the end of the frames for the end of the connection.
             None if !outbound.shared.with(|lanes| lanes.is_done(id)) => Poll::Pending,
-            frame => {
-                if frame.as_ref().is_some_and(|frame| frame.len() < 64 << 10) {
-                    next_at = Instant::now() + Duration::from_micros(pause_us);
-                }
-                Poll::Ready(frame.map(Ok))
-            }
+            frame => Poll::Ready(frame.map(Ok)),
         }
     });
     let sending = async {

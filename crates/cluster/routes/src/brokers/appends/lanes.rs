@@ -499,10 +499,6 @@ impl Lanes {
         self.links.get(&id).is_some_and(Link::is_busy)
     }
 
-    pub(super) fn unanswered_count(&self, id: LinkId) -> usize {
-        self.links.get(&id).map_or(0, Link::unanswered_count)
-    }
-
     /// See [`Link::is_done`].
     pub(super) fn is_done(&self, id: LinkId) -> bool {
         self.links.get(&id).is_none_or(Link::is_done)

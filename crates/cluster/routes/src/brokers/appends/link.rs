@@ -106,10 +106,6 @@ impl Link {
         !self.queue.is_empty() && (self.was_crowded || !self.sent.is_empty())
     }
 
-    pub(super) fn unanswered_count(&self) -> usize {
-        self.sent.len()
-    }
-
     /// Whether it will neither send anything nor get a response that somebody waits for.
     pub(super) fn is_done(&self) -> bool {
         self.is_retired && self.once.is_empty() && self.sent.is_empty()

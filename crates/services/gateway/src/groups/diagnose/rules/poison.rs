@@ -96,5 +96,6 @@ fn diagnosis(
 fn operand(name: &str) -> String {
     let is_plain = !name.contains(|it: char| it.is_control() || it == '`');
     let quoted = shlex::try_quote(name).ok().filter(|_| is_plain);
-    format!("{}{}", if name.starts_with('-') { "-- " } else { "" }, quoted.unwrap_or("NAME".into()))
+    let end_of_options = if name.starts_with('-') { "-- " } else { "" };
+    format!("{end_of_options}{}", quoted.as_deref().unwrap_or("NAME"))
 }
