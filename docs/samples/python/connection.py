@@ -1,11 +1,15 @@
-"""How the samples connect, apart from orders.py. Like the command line, they read THALWEG_CA, THALWEG_USER, THALWEG_PASSWORD_FILE and THALWEG_TOKEN_FILE."""
+"""How the samples connect, apart from orders.py.
+
+Like the command line, they read THALWEG_CA, THALWEG_USER, THALWEG_PASSWORD_FILE and
+THALWEG_TOKEN_FILE.
+"""
 
 import base64
 import os
 import signal
 import sys
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from pathlib import Path
 from queue import SimpleQueue
 
@@ -25,7 +29,9 @@ OPTIONS = [
 class Login(grpc.AuthMetadataPlugin):
     """It reads its file for each call, because a token is replaced before it expires."""
 
-    def __call__(self, context: grpc.AuthMetadataContext, callback: grpc.AuthMetadataPluginCallback) -> None:
+    def __call__(
+        self, context: grpc.AuthMetadataContext, callback: grpc.AuthMetadataPluginCallback
+    ) -> None:
         callback((("authorization", authorization()),), None)
 
 
@@ -38,7 +44,8 @@ def arguments(*names: str) -> list[str]:
 def open_channel(address: str) -> grpc.Channel:
     """A login is only ever sent over TLS."""
     try:
-        roots, login = Path(file).read_bytes() if (file := os.getenv("THALWEG_CA")) else None, authorization()
+        roots = Path(file).read_bytes() if (file := os.getenv("THALWEG_CA")) else None
+        login = authorization()
     except KeyError as variable:
         sys.exit(f"set {variable}")
     except OSError as error:
@@ -47,7 +54,8 @@ def open_channel(address: str) -> grpc.Channel:
         return grpc.insecure_channel(address, OPTIONS)
     credentials = grpc.ssl_channel_credentials(roots)
     if login:
-        credentials = grpc.composite_channel_credentials(credentials, grpc.metadata_call_credentials(Login()))
+        of_calls = grpc.metadata_call_credentials(Login())
+        credentials = grpc.composite_channel_credentials(credentials, of_calls)
     return grpc.secure_channel(address, credentials, OPTIONS)
 
 
@@ -59,8 +67,8 @@ def authorization() -> str:
     return "Bearer " + Path(token_file).read_text("utf-8-sig").strip() if token_file else ""
 
 
-def connect(address: str, work: Callable[[grpc.Channel, SimpleQueue], None], also_after: Collection[str] = ()) -> None:
-    """Runs `work` with a queue for the requests of its stream. It runs again after an error that will pass, or that is named."""
+def connect(address: str, work: Callable[[grpc.Channel, SimpleQueue], None]) -> None:
+    """Runs `work` with a queue for the requests of its stream, and again after a passing error."""
     channel = open_channel(address)
     while True:
         requests: SimpleQueue = SimpleQueue()
@@ -68,8 +76,7 @@ def connect(address: str, work: Callable[[grpc.Channel, SimpleQueue], None], als
             return work(channel, requests)
         except grpc.RpcError as error:
             # An error of the connection has no such metadata.
-            facts = error.trailing_metadata() or ()
-            if ("thalweg-retriable", "false") in facts and not any(("thalweg-error", name) in facts for name in also_after):
+            if ("thalweg-retriable", "false") in (error.trailing_metadata() or ()):
                 sys.exit(error.details())
             print("starting over:", error.details(), file=sys.stderr)
         finally:

@@ -1,4 +1,6 @@
-"""Writes each line KEY=VALUE of standard input once, whatever fails on the way: produce.py ADDRESS TOPIC
+"""Writes each line KEY=VALUE of standard input once, whatever fails on the way.
+
+Usage: produce.py ADDRESS TOPIC
 
 A line with only a key is a tombstone. Lines that arrive together share a request.
 """
@@ -36,10 +38,17 @@ def repeat[Response](call: Callable[..., Response], request: object) -> Response
             time.sleep(0.5)
 
 
-token, number = repeat(producer.InitProducer, p.InitProducerRequest(topics=[topic])).producer_token, 0
+def to_record(line: bytes) -> p.Record:
+    key, equals, value = line.partition(b"=")
+    return p.Record(key=key, value=value if equals else None)
+
+
+token = repeat(producer.InitProducer, p.InitProducerRequest(topics=[topic])).producer_token
+number = 0
 for lines in batches():
-    pairs = [text.partition(b"=") for line in lines if (text := line.rstrip(b"\r"))]
-    if records := [p.Record(key=key, value=value if equals else None) for key, equals, value in pairs]:
+    if records := [to_record(text) for line in lines if (text := line.rstrip(b"\r"))]:
         number += 1
-        request = p.ProduceRequest(topic=topic, records={"records": records}, producer_token=token, request_number=number)
+        request = p.ProduceRequest(
+            topic=topic, records={"records": records}, producer_token=token, request_number=number
+        )
         token = repeat(producer.Produce, request).producer_token

@@ -1,16 +1,22 @@
-// How the samples connect. Like the command line, they read THALWEG_CA, THALWEG_USER, THALWEG_PASSWORD_FILE and THALWEG_TOKEN_FILE.
+// How the samples connect. Like the command line, they read THALWEG_CA, THALWEG_USER,
+// THALWEG_PASSWORD_FILE and THALWEG_TOKEN_FILE.
 import { readFileSync } from "node:fs";
 import { basename } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { ConnectError, type Interceptor, type Transport } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 
-const { THALWEG_CA: roots, THALWEG_USER: user, THALWEG_PASSWORD_FILE: passwordFile, THALWEG_TOKEN_FILE: tokenFile } = process.env;
+const roots = process.env.THALWEG_CA;
+const user = process.env.THALWEG_USER;
+const passwordFile = process.env.THALWEG_PASSWORD_FILE;
+const tokenFile = process.env.THALWEG_TOKEN_FILE;
 const secret = (file = "") => readFileSync(file, "utf8").replace(/^\uFEFF|[\r\n]+$/g, "");
 
 // The file is read for each call, because a token is replaced before it expires.
 const logIn: Interceptor = (next) => (request) => {
-  const login = user ? `Basic ${Buffer.from(`${user}:${secret(passwordFile)}`).toString("base64")}` : `Bearer ${secret(tokenFile)}`;
+  const login = user
+    ? `Basic ${Buffer.from(`${user}:${secret(passwordFile)}`).toString("base64")}`
+    : `Bearer ${secret(tokenFile)}`;
   request.header.set("authorization", login);
   return next(request);
 };
@@ -22,7 +28,8 @@ export function fail(message: string): never {
 
 export function readArguments(...names: string[]): string[] {
   const [, program, ...given] = process.argv;
-  return given.length === names.length ? given : fail(`usage: ${basename(program)} ${names.join(" ")}`);
+  if (given.length !== names.length) fail(`usage: ${basename(program)} ${names.join(" ")}`);
+  return given;
 }
 
 /** A login is only ever sent over TLS. */
@@ -37,8 +44,8 @@ export function open(address: string): Transport {
   });
 }
 
-/** Runs `work`, and again after an error that will pass, or that is named. `signal` ends the calls of a run that is over. */
-export async function repeat<T>(work: (signal: AbortSignal) => Promise<T>, alsoAfter: string[] = []): Promise<T> {
+/** Runs `work`, and again after a passing error. `signal` ends the calls of a run that is over. */
+export async function repeat<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
   for (;;) {
     const run = new AbortController();
     try {
@@ -46,8 +53,7 @@ export async function repeat<T>(work: (signal: AbortSignal) => Promise<T>, alsoA
     } catch (error) {
       if (!(error instanceof ConnectError)) throw error;
       // An error of the connection has no such metadata.
-      const isLasting = error.metadata.get("thalweg-retriable") === "false";
-      if (isLasting && !alsoAfter.includes(error.metadata.get("thalweg-error") ?? "")) fail(error.rawMessage);
+      if (error.metadata.get("thalweg-retriable") === "false") fail(error.rawMessage);
       console.error("starting over:", error.message);
       run.abort();
     }

@@ -1,4 +1,6 @@
-// Writes each line KEY=VALUE of standard input once, whatever fails on the way: produce.js ADDRESS TOPIC
+// Writes each line KEY=VALUE of standard input once, whatever fails on the way.
+//
+// Usage: produce.js ADDRESS TOPIC
 //
 // A line with only a key is a tombstone. Lines that arrive together share a request.
 import { createClient } from "@connectrpc/connect";
@@ -10,11 +12,16 @@ const producer = createClient(Producer, open(address));
 let { producerToken } = await repeat(() => producer.initProducer({ topics: [topic] }));
 let requestNumber = 0n;
 
+function toRecord(line: string) {
+  const [key, ...value] = line.split("=");
+  return { key: Buffer.from(key), value: value.length ? Buffer.from(value.join("=")) : undefined };
+}
+
 async function send(lines: string[]): Promise<void> {
-  const pairs = lines.filter((line) => line !== "").map((line) => line.split("="));
-  const records = pairs.map(([key, ...value]) => ({ key: Buffer.from(key), value: value.length ? Buffer.from(value.join("=")) : undefined }));
+  const records = lines.filter((line) => line !== "").map(toRecord);
   if (records.length === 0) return;
-  const request = { topic, payload: { case: "records" as const, value: { records } }, producerToken, requestNumber: ++requestNumber };
+  const payload = { case: "records" as const, value: { records } };
+  const request = { topic, payload, producerToken, requestNumber: ++requestNumber };
   ({ producerToken } = await repeat(() => producer.produce(request, { timeoutMs: 60_000 })));
 }
 

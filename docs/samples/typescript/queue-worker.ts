@@ -1,10 +1,17 @@
-// Works off a topic as one of any number of workers, and leaves without repeats at SIGTERM: queue-worker.js ADDRESS GROUP TOPIC
+// Works off a topic as one of any number of workers, and leaves without repeats at SIGTERM.
+//
+// Usage: queue-worker.js ADDRESS GROUP TOPIC
 import { PassThrough } from "node:stream";
 import { setTimeout } from "node:timers/promises";
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
 import { open, readArguments, repeat } from "./connection.js";
-import { type Delivery, Queue, type ReceiveRequestSchema, Verdict } from "./thalweg/queue/v1/queue_pb.js";
+import {
+  type Delivery,
+  Queue,
+  type ReceiveRequestSchema,
+  Verdict,
+} from "./thalweg/queue/v1/queue_pb.js";
 
 const [address, groupId, topic] = readArguments("ADDRESS", "GROUP", "TOPIC");
 const queue = createClient(Queue, open(address));
@@ -16,9 +23,10 @@ type Message = MessageInitShape<typeof ReceiveRequestSchema>["message"];
 const unanswered: Message[] = [];
 
 // For a failure that may pass, Verdict.RELEASE has the job tried again.
-async function work({ token, record }: Delivery): Promise<{ token: string; verdict: Verdict; cause?: string }> {
+async function work({ token, record }: Delivery) {
   if (!record?.value) return { token, verdict: Verdict.REJECT, cause: "it has no value" };
-  if (workMs) await setTimeout(workMs); // Your work goes here. It may take five minutes, but must not block the event loop.
+  // Your work goes here. It may take five minutes, but must not block the event loop.
+  if (workMs) await setTimeout(workMs);
   console.log(new TextDecoder().decode(record.value));
   return { token, verdict: Verdict.ACCEPT };
 }

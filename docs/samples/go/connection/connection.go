@@ -1,5 +1,5 @@
-// Package connection is how the samples connect. Like the command line, they read THALWEG_CA, THALWEG_USER, THALWEG_PASSWORD_FILE and
-// THALWEG_TOKEN_FILE.
+// Package connection is how the samples connect. Like the command line, they read THALWEG_CA,
+// THALWEG_USER, THALWEG_PASSWORD_FILE and THALWEG_TOKEN_FILE.
 package connection
 
 import (
@@ -9,7 +9,6 @@ import (
 	"log"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -34,24 +33,29 @@ func Arguments(names ...string) []string {
 func Open(address string) *grpc.ClientConn {
 	reconnects := backoff.DefaultConfig
 	reconnects.MaxDelay = time.Second
+	connecting := grpc.ConnectParams{Backoff: reconnects, MinConnectTimeout: 5 * time.Second}
+	// Without these pings, a connection that has gone silent is waited on for ever. Go sends them
+	// no more often.
+	pings := keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}
 	options := []grpc.DialOption{
-		// Without these pings, a connection that has gone silent is waited on for ever. Go sends them no more often.
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnects, MinConnectTimeout: 5 * time.Second}),
+		grpc.WithConnectParams(connecting),
+		grpc.WithKeepaliveParams(pings),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64 << 20)),
 	}
 	transport := insecure.NewCredentials()
 	if os.Getenv("THALWEG_USER")+os.Getenv("THALWEG_TOKEN_FILE") != "" {
-		transport, options = credentials.NewTLS(nil), append(options, grpc.WithPerRPCCredentials(login{}))
+		transport = credentials.NewTLS(nil)
+		options = append(options, grpc.WithPerRPCCredentials(login{}))
 	}
 	if roots := os.Getenv("THALWEG_CA"); roots != "" {
 		transport = must(credentials.NewClientTLSFromFile(roots, ""))
 	}
-	return must(grpc.NewClient(address, append(options, grpc.WithTransportCredentials(transport))...))
+	options = append(options, grpc.WithTransportCredentials(transport))
+	return must(grpc.NewClient(address, options...))
 }
 
-// Repeat runs work until it or its stream has ended well. It runs again after an error that will pass, or that is named.
-func Repeat(work func(context.Context) error, alsoAfter ...string) {
+// Repeat runs work until it or its stream has ended well. It runs again after a passing error.
+func Repeat(work func(context.Context) error) {
 	for {
 		ctx, cancel := context.WithCancel(context.Background())
 		err := work(ctx)
@@ -61,7 +65,7 @@ func Repeat(work func(context.Context) error, alsoAfter ...string) {
 		}
 		// An error of the connection has no such detail.
 		for _, detail := range status.Convert(err).Details() {
-			if it, ok := detail.(*common.ErrorDetail); ok && !it.Retriable && !slices.Contains(alsoAfter, it.Name) {
+			if it, ok := detail.(*common.ErrorDetail); ok && !it.Retriable {
 				log.Fatal(it.Message)
 			}
 		}
@@ -78,7 +82,8 @@ func (login) RequireTransportSecurity() bool { return true }
 func (login) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
 	if user := os.Getenv("THALWEG_USER"); user != "" {
 		pair := user + ":" + secret("THALWEG_PASSWORD_FILE")
-		return map[string]string{"authorization": "Basic " + base64.StdEncoding.EncodeToString([]byte(pair))}, nil
+		encoded := base64.StdEncoding.EncodeToString([]byte(pair))
+		return map[string]string{"authorization": "Basic " + encoded}, nil
 	}
 	return map[string]string{"authorization": "Bearer " + secret("THALWEG_TOKEN_FILE")}, nil
 }

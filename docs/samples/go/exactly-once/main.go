@@ -1,36 +1,35 @@
-// Copies every record exactly once, with its value in upper case: exactly-once ADDRESS GROUP SOURCE SINK
+// Copies every record exactly once, with its value in upper case.
 //
-// One copy runs at a time: a new one ends the old one. After a failure, InitProducer aborts the open transaction, and Subscribe resumes at
-// the committed offsets.
+// Usage: exactly-once ADDRESS GROUP SOURCE SINK
+//
+// Any number of copies can run. The gateway commits the writes together with the group's offsets.
 package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"os"
+	"sync"
 	"time"
 
 	"samples/connection"
-	common "thalweg/common/v1"
 	c "thalweg/consumer/v1"
-	p "thalweg/producer/v1"
 )
 
 var arguments = connection.Arguments("ADDRESS", "GROUP", "SOURCE", "SINK")
-var channel, group, source, sink = connection.Open(arguments[0]), arguments[1], arguments[2], arguments[3]
-var start = &c.SubscribeStart{
-	GroupId: group, Topics: []string{source}, OffsetReset: c.OffsetReset_OFFSET_RESET_EARLIEST, Paced: true,
-	IsolationLevel: common.IsolationLevel_ISOLATION_LEVEL_READ_COMMITTED, TransactionalCommits: true,
-}
+var consumer = c.NewConsumerClient(connection.Open(arguments[0]))
+var group, source, sink = arguments[1], arguments[2], arguments[3]
+var start = &c.SubscribeStart{GroupId: group, Topics: []string{source}, Concurrency: 16}
 var workTime, _ = time.ParseDuration(os.Getenv("WORK_SECONDS") + "s")
 
 func main() {
-	connection.Repeat(copyRecords, "TRANSACTION_ABORTABLE", "UNKNOWN_MEMBER_ID", "STALE_MEMBER_EPOCH", "ILLEGAL_GENERATION")
+	connection.Repeat(copyRecords)
 }
 
-func transform(record *c.Record) *p.Record {
+func transform(record *c.Record) *c.NewRecord {
 	time.Sleep(workTime) // Your work goes here. It may take five minutes.
-	copied := &p.Record{Key: record.Key, Headers: record.Headers}
+	copied := &c.NewRecord{Key: record.Key, Headers: record.Headers}
 	// A null is not an empty value: it deletes its key from a compacted topic.
 	if record.Value != nil {
 		copied.Value = bytes.ToUpper(record.Value)
@@ -40,50 +39,32 @@ func transform(record *c.Record) *p.Record {
 
 // Send reports no cause, so its errors are left to the next Recv.
 func copyRecords(ctx context.Context) error {
-	producer := p.NewProducerClient(channel)
-	me, err := producer.InitProducer(ctx, &p.InitProducerRequest{TransactionalId: group, Topics: []string{sink}})
+	stream, err := consumer.Subscribe(ctx)
 	if err != nil {
 		return err
 	}
-	stream, err := c.NewConsumerClient(channel).Subscribe(ctx)
-	if err != nil {
-		return err
+	var sending sync.Mutex
+	copyRecord := func(record *c.Record) {
+		finish := &c.Finish{
+			Records: []*c.RecordRef{{Partition: record.Partition, Offset: record.Offset}},
+			Writes:  []*c.TopicWrites{{Topic: sink, Records: []*c.NewRecord{transform(record)}}},
+		}
+		sending.Lock()
+		defer sending.Unlock()
+		_ = stream.Send(&c.SubscribeRequest{Message: &c.SubscribeRequest_Finish{Finish: finish}})
 	}
 	_ = stream.Send(&c.SubscribeRequest{Message: &c.SubscribeRequest_Start{Start: start}})
-	token := me.ProducerToken
-	var member *c.GroupMembership
 	for {
 		message, err := stream.Recv()
 		if err != nil {
 			return err
 		}
-		if joined := message.GetJoined(); joined != nil {
-			member, start.ResumeMemberId = joined, joined.MemberId
-		}
-		if message.GetRecords() == nil {
-			continue
-		}
-		records, done := &p.Records{}, &c.PartitionPositions{}
-		offsets := &p.AddOffsetsRequest{ProducerToken: token, GroupId: group, Member: member}
-		for _, part := range message.GetRecords().Partitions {
+		start.ResumeMemberId = cmp.Or(message.GetJoined().GetMemberId(), start.ResumeMemberId)
+		for _, part := range message.GetRecords().GetPartitions() {
 			for _, record := range part.Records {
-				records.Records = append(records.Records, transform(record))
+				// The gateway keeps a key's next record back until this one is finished.
+				go copyRecord(record)
 			}
-			offsets.Offsets = append(offsets.Offsets, &c.OffsetToCommit{Topic: source, Partition: part.Partition, Offset: part.NextOffset})
-			done.Partitions = append(done.Partitions, &c.PartitionPosition{Topic: source, Partition: part.Partition, Offset: part.NextOffset})
 		}
-		request := &p.ProduceRequest{Topic: sink, Payload: &p.ProduceRequest_Records{Records: records}, ProducerToken: token, RequestNumber: 1}
-		if _, err := producer.Produce(ctx, request); err != nil {
-			return err
-		}
-		if _, err := producer.AddOffsets(ctx, offsets); err != nil {
-			return err
-		}
-		ended, err := producer.EndTransaction(ctx, &p.EndTransactionRequest{ProducerToken: token, Result: p.TransactionResult_TRANSACTION_RESULT_COMMIT})
-		if err != nil {
-			return err
-		}
-		token = ended.ProducerToken
-		_ = stream.Send(&c.SubscribeRequest{Message: &c.SubscribeRequest_Ack{Ack: done}})
 	}
 }

@@ -1,6 +1,9 @@
-// An order service's three needs, with generated stubs alone: orders ADDRESS TOPIC write|work|export
+// An order service's three needs, with generated stubs alone.
 //
-// write stores each line NUMBER=TEXT of standard input once. work prints the orders as a member of a group, and export prints them all.
+// Usage: orders ADDRESS TOPIC write|work|export
+//
+// write stores each line NUMBER=TEXT of standard input once. work prints the orders as a member of
+// a group, and export prints them all.
 package main
 
 import (
@@ -27,24 +30,35 @@ import (
 )
 
 const config = `{"methodConfig": [{
-  "name": [{"service": "thalweg.producer.v1.Producer", "method": "Produce"}, {"service": "thalweg.consumer.v1.Consumer"}],
+  "name": [
+    {"service": "thalweg.producer.v1.Producer", "method": "Produce"},
+    {"service": "thalweg.consumer.v1.Consumer"}
+  ],
   "waitForReady": true,
-  "retryPolicy": {"maxAttempts": 5, "initialBackoff": "0.5s", "maxBackoff": "5s", "backoffMultiplier": 2, "retryableStatusCodes": ["UNAVAILABLE"]}
+  "retryPolicy": {
+    "maxAttempts": 5, "initialBackoff": "0.5s", "maxBackoff": "5s", "backoffMultiplier": 2,
+    "retryableStatusCodes": ["UNAVAILABLE"]
+  }
 }]}`
 
 const threads = 16
 
 func main() {
-	roles := map[string]func(*grpc.ClientConn, string){"write": write, "work": work, "export": export}
+	roles := map[string]func(*grpc.ClientConn, string){
+		"write": writeAll, "work": work, "export": export,
+	}
 	if len(os.Args) != 4 || roles[os.Args[3]] == nil {
 		log.Fatal("usage: orders ADDRESS TOPIC write|work|export")
 	}
 	reconnects := backoff.DefaultConfig
 	reconnects.MaxDelay = time.Second
-	channel, err := grpc.NewClient(os.Args[1], grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultServiceConfig(config), grpc.WithDefaultCallOptions(grpc.MaxRetryRPCBufferSize(34<<20)),
+	connecting := grpc.ConnectParams{Backoff: reconnects, MinConnectTimeout: 5 * time.Second}
+	channel, err := grpc.NewClient(os.Args[1],
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithDefaultServiceConfig(config),
+		grpc.WithDefaultCallOptions(grpc.MaxRetryRPCBufferSize(34<<20)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second}),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnects, MinConnectTimeout: 5 * time.Second}))
+		grpc.WithConnectParams(connecting))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -52,64 +66,86 @@ func main() {
 }
 
 // gRPC retries by itself, but not beyond a deadline, and not in the middle of a stream.
-func persist(attempt func(tries int) error) {
-	tries := 1
-	for err := attempt(tries); err != nil && err != io.EOF; err = attempt(tries) {
-		// A proxy that loses its gateway breaks the call off. Only the server's errors have details.
-		code, isBare := status.Code(err), len(status.Convert(err).Details()) == 0
-		isCutOff := isBare && (code == codes.Internal || code == codes.Canceled || code == codes.Unknown)
-		if code != codes.Unavailable && code != codes.DeadlineExceeded && !isCutOff {
+func persist(attempt func(failures *int) error) {
+	failures := 0
+	for err := attempt(&failures); err != nil && err != io.EOF; err = attempt(&failures) {
+		if !willPass(status.Convert(err)) {
 			log.Fatal(err)
 		}
-		// The pause grows, and so does the deadline of a write. Otherwise the repeats could keep a busy cluster too slow for ever.
-		time.Sleep(rand.N(time.Duration(min(200*tries*tries, 5000)) * time.Millisecond))
-		tries++
+		// The pause grows, and so does the deadline of a write. Otherwise the repeats could keep a
+		// busy cluster too slow for ever.
+		failures++
+		time.Sleep(rand.N(time.Duration(min(200*failures*failures, 5000)) * time.Millisecond))
 	}
 }
 
-func write(channel *grpc.ClientConn, topic string) {
+func willPass(failure *status.Status) bool {
+	switch failure.Code() {
+	case codes.Unavailable, codes.DeadlineExceeded:
+		return true
+	case codes.Internal, codes.Canceled, codes.Unknown:
+		// A proxy that loses its gateway breaks the call off. Only the server sends details.
+		return len(failure.Details()) == 0
+	}
+	return false
+}
+
+func write(channel *grpc.ClientConn, topic, line string) {
+	number, text, _ := strings.Cut(line, "=")
+	if number == "" {
+		log.Fatal(line, " has no number")
+	}
+	records := &p.Records{Records: []*p.Record{{Key: []byte(number), Value: []byte(text)}}}
+	payload := &p.ProduceRequest_Records{Records: records}
+	request := &p.ProduceRequest{Topic: topic, RequestId: number, Payload: payload}
 	deadline, _ := time.ParseDuration(cmp.Or(os.Getenv("DEADLINE_SECONDS"), "10") + "s")
-	input, turns := bufio.NewScanner(os.Stdin), make(chan bool, threads)
-	for input.Scan() {
-		number, text, hasText := strings.Cut(strings.TrimSpace(input.Text()), "=")
-		if number == "" && hasText {
-			log.Fatal(input.Text(), " has no number")
-		} else if number == "" {
-			continue
-		}
-		records := &p.Records{Records: []*p.Record{{Key: []byte(number), Value: []byte(text)}}}
-		request := &p.ProduceRequest{Topic: topic, RequestId: number, Payload: &p.ProduceRequest_Records{Records: records}}
-		turns <- true
-		go func() {
-			persist(func(tries int) error {
-				ctx, cancel := context.WithTimeout(context.Background(), deadline*time.Duration(tries))
-				defer cancel()
-				_, err := p.NewProducerClient(channel).Produce(ctx, request)
-				return err
-			})
-			<-turns
-		}()
-	}
+	persist(func(failures *int) error {
+		timeout := deadline * time.Duration(1+*failures)
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
+		defer cancel()
+		_, err := p.NewProducerClient(channel).Produce(ctx, request)
+		return err
+	})
+}
+
+func writeAll(channel *grpc.ClientConn, topic string) {
+	var writers sync.WaitGroup
+	input, lines := bufio.NewScanner(os.Stdin), make(chan string)
 	for range threads {
-		turns <- true
+		writers.Go(func() {
+			for line := range lines {
+				write(channel, topic, line)
+			}
+		})
 	}
+	for input.Scan() {
+		if line := strings.TrimSpace(input.Text()); line != "" {
+			lines <- line
+		}
+	}
+	close(lines)
+	writers.Wait()
 	if input.Err() != nil {
 		log.Fatal(input.Err())
 	}
 }
 
 func work(channel *grpc.ClientConn, topic string) {
-	start := &c.SubscribeStart{GroupId: topic + "-workers", Topics: []string{topic},
-		OffsetReset: c.OffsetReset_OFFSET_RESET_EARLIEST, Paced: true, Concurrency: threads}
-	persist(func(int) error {
+	group := topic + "-workers"
+	start := &c.SubscribeStart{GroupId: group, Topics: []string{topic}, Concurrency: threads}
+	persist(func(failures *int) error {
 		stream, err := c.NewConsumerClient(channel).Subscribe(context.Background())
 		if err != nil {
 			return err
 		}
+		// The work of one stream ends before the next begins, which keeps each key's order.
+		var working sync.WaitGroup
+		defer working.Wait()
 		var sending sync.Mutex
 		handle := func(record *c.Record) {
 			fmt.Printf("%s=%s\n", record.Key, record.Value) // Your work goes here.
-			done := &c.RecordRefs{Records: []*c.RecordRef{{Partition: record.Partition, Offset: record.Offset}}}
+			handled := &c.RecordRef{Partition: record.Partition, Offset: record.Offset}
+			done := &c.RecordRefs{Records: []*c.RecordRef{handled}}
 			sending.Lock()
 			defer sending.Unlock()
 			// Send reports no cause, so its errors are left to the next Recv.
@@ -121,13 +157,14 @@ func work(channel *grpc.ClientConn, topic string) {
 			if err != nil {
 				return err
 			}
+			*failures = 0
 			if message.GetMissing() != nil {
 				log.Fatal("there is no topic ", topic)
 			}
 			start.ResumeMemberId = cmp.Or(message.GetJoined().GetMemberId(), start.ResumeMemberId)
 			for _, part := range message.GetRecords().GetPartitions() {
 				for _, record := range part.Records {
-					go handle(record)
+					working.Go(func() { handle(record) })
 				}
 			}
 		}
@@ -136,7 +173,7 @@ func work(channel *grpc.ClientConn, topic string) {
 
 func export(channel *grpc.ClientConn, topic string) {
 	request := &c.ReadRequest{Topic: topic}
-	persist(func(int) error {
+	persist(func(*int) error {
 		stream, err := c.NewConsumerClient(channel).Read(context.Background(), request)
 		if err != nil {
 			return err

@@ -1,4 +1,6 @@
-// Writes each line KEY=VALUE of standard input once, whatever fails on the way: produce ADDRESS TOPIC
+// Writes each line KEY=VALUE of standard input once, whatever fails on the way.
+//
+// Usage: produce ADDRESS TOPIC
 //
 // A line with only a key is a tombstone. Lines that arrive together share a request.
 package main
@@ -21,7 +23,7 @@ var request = &p.ProduceRequest{Topic: arguments[1]}
 
 func main() {
 	connection.Repeat(func(ctx context.Context) error {
-		me, err := producer.InitProducer(ctx, &p.InitProducerRequest{Topics: []string{request.Topic}})
+		me, err := producer.InitProducer(ctx, &p.InitProducerRequest{Topics: arguments[1:]})
 		request.ProducerToken = me.GetProducerToken()
 		return err
 	})

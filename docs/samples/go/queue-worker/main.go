@@ -1,4 +1,6 @@
-// Works off a topic as one of any number of workers, and leaves without repeats at SIGTERM: queue-worker ADDRESS GROUP TOPIC
+// Works off a topic as one of any number of workers, and leaves without repeats at SIGTERM.
+//
+// Usage: queue-worker ADDRESS GROUP TOPIC
 package main
 
 import (
@@ -16,6 +18,7 @@ import (
 
 var arguments = connection.Arguments("ADDRESS", "GROUP", "TOPIC")
 var queue = q.NewQueueClient(connection.Open(arguments[0]))
+var start = &q.ReceiveStart{GroupId: arguments[1], Topics: arguments[2:], Paced: true}
 var stopping, _ = signal.NotifyContext(context.Background(), syscall.SIGTERM)
 var workTime, _ = time.ParseDuration(os.Getenv("WORK_SECONDS") + "s")
 
@@ -29,7 +32,11 @@ func main() {
 // For a failure that may pass, VERDICT_RELEASE has the job tried again.
 func do(delivery *q.Delivery) *q.Settlement {
 	if delivery.Record.Value == nil {
-		return &q.Settlement{Token: delivery.Token, Verdict: q.Verdict_VERDICT_REJECT, Cause: "it has no value"}
+		return &q.Settlement{
+			Token:   delivery.Token,
+			Verdict: q.Verdict_VERDICT_REJECT,
+			Cause:   "it has no value",
+		}
 	}
 	time.Sleep(workTime) // Your work goes here. It may take five minutes.
 	fmt.Printf("%s\n", delivery.Record.Value)
@@ -51,11 +58,12 @@ func work(ctx context.Context) error {
 		defer sending.Unlock()
 		_ = stream.Send(request)
 	}
-	send(&q.ReceiveRequest{Message: &q.ReceiveRequest_Start{Start: &q.ReceiveStart{GroupId: arguments[1], Topics: arguments[2:], Paced: true}}})
+	send(&q.ReceiveRequest{Message: &q.ReceiveRequest_Start{Start: start}})
 	for _, request := range unanswered {
 		send(request)
 	}
-	defer context.AfterFunc(stopping, func() { send(&q.ReceiveRequest{Message: &q.ReceiveRequest_Drain{}}) })()
+	drain := func() { send(&q.ReceiveRequest{Message: &q.ReceiveRequest_Drain{}}) }
+	defer context.AfterFunc(stopping, drain)()
 	for {
 		response, err := stream.Recv()
 		if err != nil {
@@ -63,7 +71,8 @@ func work(ctx context.Context) error {
 		}
 		unanswered = unanswered[len(response.Results):]
 		for _, delivery := range response.Deliveries {
-			request := &q.ReceiveRequest{Message: &q.ReceiveRequest_Settle{Settle: &q.Settlements{Settlements: []*q.Settlement{do(delivery)}}}}
+			settle := &q.Settlements{Settlements: []*q.Settlement{do(delivery)}}
+			request := &q.ReceiveRequest{Message: &q.ReceiveRequest_Settle{Settle: settle}}
 			unanswered = append(unanswered, request)
 			send(request)
 		}

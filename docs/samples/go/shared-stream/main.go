@@ -1,4 +1,6 @@
-// Stores each line NUMBER=TEXT of standard input once, with 256 callers that share one ProduceStream: shared-stream ADDRESS TOPIC
+// Stores each line NUMBER=TEXT of standard input once, with 256 callers on one ProduceStream.
+//
+// Usage: shared-stream ADDRESS TOPIC
 package main
 
 import (
@@ -25,7 +27,8 @@ var shared struct {
 	answered chan bool
 }
 
-// Responses come in the order of the requests. So each caller waits for the one before it, and then takes the next response.
+// Responses come in the order of the requests. So each caller waits for the one before it, and
+// then takes the next response.
 func produce(request *p.ProduceRequest) (*p.ProduceStreamResponse, error) {
 	shared.Lock()
 	if shared.stream == nil || shared.stream.Context().Err() != nil {
@@ -57,8 +60,9 @@ func write(line string) {
 		log.Fatal(line, " has no number")
 	}
 	records := &p.Records{Records: []*p.Record{{Key: []byte(number), Value: []byte(text)}}}
+	payload := &p.ProduceRequest_Records{Records: records}
 	// With its id, the request may be repeated after any failure.
-	request := &p.ProduceRequest{Topic: arguments[1], RequestId: number, Payload: &p.ProduceRequest_Records{Records: records}}
+	request := &p.ProduceRequest{Topic: arguments[1], RequestId: number, Payload: payload}
 	connection.Repeat(func(context.Context) error {
 		response, err := produce(request)
 		if refusal := response.GetError(); refusal != nil {

@@ -1,4 +1,6 @@
-// Prints its share of a topic as a member of a group, and leaves without repeats at SIGTERM: worker ADDRESS GROUP TOPIC
+// Prints its share of a topic as a member of a group, and leaves without repeats at SIGTERM.
+//
+// Usage: worker ADDRESS GROUP TOPIC
 package main
 
 import (
@@ -17,12 +19,21 @@ import (
 
 var arguments = connection.Arguments("ADDRESS", "GROUP", "TOPIC")
 var consumer = c.NewConsumerClient(connection.Open(arguments[0]))
-var start = &c.SubscribeStart{GroupId: arguments[1], Topics: arguments[2:], OffsetReset: c.OffsetReset_OFFSET_RESET_EARLIEST, Paced: true}
+var start = &c.SubscribeStart{GroupId: arguments[1], Topics: arguments[2:], Paced: true}
 var stopping, _ = signal.NotifyContext(context.Background(), syscall.SIGTERM)
 var workTime, _ = time.ParseDuration(os.Getenv("WORK_SECONDS") + "s")
 
 func main() {
 	connection.Repeat(work)
+}
+
+func handle(record *c.Record) {
+	time.Sleep(workTime) // Your work goes here. It may take five minutes.
+	if record.Value == nil {
+		fmt.Printf("%s\n", record.Key)
+	} else {
+		fmt.Printf("%s=%s\n", record.Key, record.Value)
+	}
 }
 
 func work(ctx context.Context) error {
@@ -41,7 +52,8 @@ func work(ctx context.Context) error {
 		_ = stream.Send(request)
 	}
 	send(&c.SubscribeRequest{Message: &c.SubscribeRequest_Start{Start: start}})
-	defer context.AfterFunc(stopping, func() { send(&c.SubscribeRequest{Message: &c.SubscribeRequest_Drain{}}) })()
+	drain := func() { send(&c.SubscribeRequest{Message: &c.SubscribeRequest_Drain{}}) }
+	defer context.AfterFunc(stopping, drain)()
 	for {
 		message, err := stream.Recv()
 		if err != nil {
@@ -55,14 +67,10 @@ func work(ctx context.Context) error {
 		}
 		for _, part := range message.GetRecords().GetPartitions() {
 			for _, record := range part.Records {
-				time.Sleep(workTime) // Your work goes here. It may take five minutes.
-				if record.Value == nil {
-					fmt.Printf("%s\n", record.Key)
-				} else {
-					fmt.Printf("%s=%s\n", record.Key, record.Value)
-				}
-				done := []*c.PartitionPosition{{Topic: part.Topic, Partition: part.Partition, Offset: record.Offset + 1}}
-				send(&c.SubscribeRequest{Message: &c.SubscribeRequest_Ack{Ack: &c.PartitionPositions{Partitions: done}}})
+				handle(record)
+				next := &c.PartitionPosition{Partition: part.Partition, Offset: record.Offset + 1}
+				ack := &c.PartitionPositions{Partitions: []*c.PartitionPosition{next}}
+				send(&c.SubscribeRequest{Message: &c.SubscribeRequest_Ack{Ack: ack}})
 			}
 		}
 	}

@@ -34,7 +34,8 @@ func TestAnOrderArrives(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	fetches := newClient(t, kgo.ConsumerGroup(t.Name()), kgo.ConsumeTopics("orders")).PollRecords(ctx, 1)
+	consumer := newClient(t, kgo.ConsumerGroup(t.Name()), kgo.ConsumeTopics("orders"))
+	fetches := consumer.PollRecords(ctx, 1)
 	if err := fetches.Err(); err != nil {
 		t.Fatal(err)
 	}

@@ -33,8 +33,17 @@ test("an order arrives", { timeout: 30_000 }, async (t) => {
 });
 
 test("an order survives a change of leader", { timeout: 30_000 }, async (t) => {
-  const fault = { call: "Produce", fault: "error", error: "NOT_LEADER_OR_FOLLOWER", count: 2, client_id: t.name };
-  const ordered = await fetch(`${THALWEG_HTTP}/dev/faults`, { method: "POST", body: JSON.stringify(fault) });
+  const fault = {
+    call: "Produce",
+    fault: "error",
+    error: "NOT_LEADER_OR_FOLLOWER",
+    count: 2,
+    client_id: t.name,
+  };
+  const ordered = await fetch(`${THALWEG_HTTP}/dev/faults`, {
+    method: "POST",
+    body: JSON.stringify(fault),
+  });
   assert.ok(ordered.ok, await ordered.text());
 
   await placeOrder(t, "coffee");

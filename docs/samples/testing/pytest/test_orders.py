@@ -1,4 +1,4 @@
-"""Each test gets a server of its own from the fixture `thalweg`, which comes with Thalweg's wheel."""
+"""Each test gets its own server from the fixture `thalweg`, which comes with Thalweg's wheel."""
 
 from contextlib import closing
 
@@ -21,7 +21,12 @@ def place_order(kafka: str, order: bytes) -> None:
 
 def read_orders(kafka: str) -> list[bytes | None]:
     """Reads every partition to its end."""
-    settings = {"bootstrap.servers": kafka, "group.id": "test", "auto.offset.reset": "earliest", "enable.partition.eof": True}
+    settings = {
+        "bootstrap.servers": kafka,
+        "group.id": "test",
+        "auto.offset.reset": "earliest",
+        "enable.partition.eof": True,
+    }
     orders: list[bytes | None] = []
     ended: set[int | None] = set()
     with closing(Consumer({**settings, "fetch.wait.max.ms": 10})) as consumer:

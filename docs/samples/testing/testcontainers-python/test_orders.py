@@ -15,7 +15,13 @@ from testcontainers.core.network import Network
 from thalweg_container import ThalwegContainer
 
 IMAGE = os.environ.get("THALWEG_IMAGE", "thalweg:latest")
-ORDER = json.dumps({"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}, {"name": "item", "type": "string"}]})
+ORDER = json.dumps(
+    {
+        "type": "record",
+        "name": "Order",
+        "fields": [{"name": "id", "type": "long"}, {"name": "item", "type": "string"}],
+    }
+)
 
 
 @pytest.fixture(scope="module")
@@ -37,7 +43,8 @@ def produce(kafka: str, topic: str, value: bytes | None) -> None:
 
 
 def first_value(kafka: str, topic: str) -> bytes | None:
-    with closing(Consumer({"bootstrap.servers": kafka, "group.id": topic, "auto.offset.reset": "earliest"})) as consumer:
+    settings = {"bootstrap.servers": kafka, "group.id": topic, "auto.offset.reset": "earliest"}
+    with closing(Consumer(settings)) as consumer:
         consumer.subscribe([topic])
         message = consumer.poll(30)
         assert message is not None and message.error() is None
@@ -55,7 +62,9 @@ def test_an_order_travels_as_avro(server: ThalwegContainer) -> None:
     assert AvroDeserializer(registry)(first_value(server.kafka, "orders"), context) == order
 
 
-def test_another_container_reads_what_the_test_wrote(server: ThalwegContainer, network: Network) -> None:
+def test_another_container_reads_what_the_test_wrote(
+    server: ThalwegContainer, network: Network
+) -> None:
     produce(server.kafka, "greetings", b"hello")
 
     # Thalweg's command line stands for your application's image.

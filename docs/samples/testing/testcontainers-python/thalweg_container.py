@@ -12,7 +12,7 @@ CONFIG_FILE = "/tmp/thalweg.toml"
 
 
 class ThalwegContainer(DockerContainer):
-    """The test reaches it on random ports. Containers in the same network reach it under the name `alias`."""
+    """The test reaches it on random ports, and containers in the same network as `alias`."""
 
     def __init__(self, image: str, alias: str = "thalweg") -> None:
         super().__init__(image, ports=[HOST_KAFKA_PORT, HTTP_PORT], network_aliases=[alias])
@@ -42,5 +42,6 @@ listeners = "network=PLAINTEXT://0.0.0.0:{NETWORK_KAFKA_PORT}@{self.network_kafk
 # end
 """
         self.copy_into_container(config.encode(), CONFIG_FILE)
-        LogMessageWaitStrategy("thalweg dev is ready").with_poll_interval(0.05).wait_until_ready(self)
+        ready = LogMessageWaitStrategy("thalweg dev is ready").with_poll_interval(0.05)
+        ready.wait_until_ready(self)
         return self

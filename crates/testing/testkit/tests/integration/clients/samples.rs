@@ -6,17 +6,20 @@ mod orders;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write as _;
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-use thalweg_testkit::documents::read;
+use thalweg_testkit::documents::{read, repository};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{Cluster, Running, Shape, finish, sample_program, wait_until};
 
 const LANGUAGES: [&str; 3] = ["python", "go", "typescript"];
 
 const LINES_AT_ONCE: usize = 100;
+
+const COLUMNS_MAX: usize = 100;
 
 /// One language's three programs: the producer writes `source`, the worker prints it, and the copier writes `sink`.
 struct Chain {
@@ -74,20 +77,57 @@ fn stored(cluster: &Cluster, topic: &str) -> Vec<String> {
     lines
 }
 
+/// Python's simple statements, however they are wrapped. Imports and docstrings do not count.
+fn count_statements(program: &str) -> usize {
+    let code: String = program.split("\"\"\"").step_by(2).collect();
+    let (mut count, mut statement) = (0, String::new());
+    for line in code.lines() {
+        statement += line.split('#').next().unwrap_or_default().trim();
+        if statement.matches(['(', '[', '{']).count() == statement.matches([')', ']', '}']).count()
+        {
+            let is_import = statement.starts_with("import ") || statement.starts_with("from ");
+            count += usize::from(!statement.is_empty() && !is_import && !statement.ends_with(':'));
+            statement.clear();
+        }
+    }
+    assert_eq!(statement, "", "a bracket is left open");
+    count
+}
+
 #[test]
 fn the_samples_in_python_are_short() {
-    for (name, lines_max) in
-        [("worker", 15), ("queue_worker", 15), ("exactly_once", 25), ("orders", 45)]
+    for (name, statements_max) in
+        [("worker", 13), ("queue_worker", 13), ("exactly_once", 12), ("orders", 40)]
     {
-        let text = read(&format!("docs/samples/python/{name}.py"));
-        let code = text.rsplit("\"\"\"").next().unwrap_or_default().lines().map(str::trim);
-        let is_code =
-            |line: &&str| !["import ", "from ", "#"].iter().any(|it| line.starts_with(it));
-        assert!(
-            code.filter(|line| !line.is_empty()).filter(is_code).count() <= lines_max,
-            "{name}"
-        );
+        let count = count_statements(&read(&format!("docs/samples/python/{name}.py")));
+        assert!(count <= statements_max, "{name} has {count} statements");
     }
+}
+
+#[test]
+fn no_line_of_a_sample_is_too_wide() {
+    fn check(path: &Path) {
+        if path.is_dir() {
+            let is_installed =
+                ["node_modules", "venv", ".venv"].iter().any(|it| path.ends_with(it));
+            for entry in fs::read_dir(path).expect("a directory").filter(|_| !is_installed) {
+                check(&entry.expect("an entry").path());
+            }
+        } else if path
+            .extension()
+            .is_some_and(|it| ["py", "go", "ts", "js"].iter().any(|known| it == *known))
+        {
+            for (number, line) in (1..).zip(fs::read_to_string(path).expect("text").lines()) {
+                let columns = line.replace('\t', "    ").chars().count();
+                assert!(
+                    columns <= COLUMNS_MAX,
+                    "{}:{number} has {columns} columns",
+                    path.display()
+                );
+            }
+        }
+    }
+    check(&repository().join("docs/samples"));
 }
 
 #[test]

@@ -22,6 +22,8 @@ const TEST: &str = "samples' habits";
 /// Each job outlasts the queue's lock of two seconds.
 const SLOW_SECONDS: &str = "2.5";
 
+const WITH_HEADER: &str = r#"{"value": "x", "headers": [{"key": "a", "value": "b"}]}"#;
+
 /// The manual says 15 s. Only `make soak`, which has the optimised server, checks this.
 const SILENCE_MAX: Duration = Duration::from_secs(25);
 
@@ -54,10 +56,7 @@ fn slow_work_and_a_second_copy_repeat_nothing() {
         producers[0].write("gone");
         wait_until("the lines are sent although more may follow", || stage.stored("@").len() == 13);
         producers.iter_mut().for_each(Program::expect_good_end);
-        stage.admin(
-            "produce @ --input json",
-            r#"{"value": "x", "headers": [{"key": "a", "value": "b"}]}"#,
-        );
+        stage.admin("produce @ --input json", WITH_HEADER);
         thread::scope(|scope| {
             scope.spawn(|| {
                 let others = ["gone", "=x"].map(str::to_owned);
@@ -70,7 +69,7 @@ fn slow_work_and_a_second_copy_repeat_nothing() {
                 wait_until("the tombstone has its letter", || !letters().is_empty());
                 assert!(letters().lines().all(|it| it.contains(r#""key":"gone","value":null"#)));
             });
-            stage.hand_copying_over();
+            stage.share_copying();
         });
     });
 }
@@ -209,19 +208,32 @@ impl Stage<'_> {
         assert_eq!(done, expected, "{name}");
     }
 
-    fn hand_copying_over(&self) {
-        let start = |work_seconds| self.start("exactly-once", "@-copier @ @-sink", work_seconds);
-        let mut older = start(SLOW_SECONDS);
+    /// A second copier joins the first in the middle of its work, and both stay.
+    fn share_copying(&self) {
+        // A key's records are copied one after another, so the first copier needs four rounds.
+        let keyed = (0..48).map(|n| format!(r#"{{"key": "k{}", "value": "v{n}"}}"#, n % 12));
+        let others = [r#"{"key": "gone", "value": null}"#, WITH_HEADER].map(str::to_owned);
+        self.admin("topic create @-source --partitions 6", "");
+        self.admin(
+            "produce @-source --input json",
+            &Vec::from_iter(keyed.chain(others)).join("\n"),
+        );
+        let start = |seconds| self.start("exactly-once", "@-copier @-source @-sink", seconds);
+        let older = start(SLOW_SECONDS);
         wait_until("the older copier works", || !self.stored("@-sink").is_empty());
-        let mut newer = start("0.1");
-        wait_until("the older copier has ended", || {
-            older.0.0.try_wait().expect("a child").is_some()
+        let newer = start("0.1");
+        let source = self.stored("@-source");
+        wait_until("all is copied, and the group has both copiers", || {
+            let lag = || self.admin("group lag @-copier --output json", "");
+            let group = || serde_json::from_str::<serde_json::Value>(&lag()).expect("JSON");
+            self.stored("@-sink").len() >= source.len()
+                && group()[0]["members"].as_array().is_some_and(|members| members.len() == 2)
         });
-        let source = self.stored("@");
-        wait_until("all is copied", || self.stored("@-sink").len() >= source.len());
         assert_eq!(self.stored("@-sink"), source);
         assert!(source.contains(&r#""GONE" NULL []"#.to_owned()), "{source:?}");
-        assert!(newer.0.0.try_wait().expect("a child").is_none());
+        for mut copier in [older, newer] {
+            assert!(copier.0.0.try_wait().expect("a child").is_none());
+        }
     }
 }
 
