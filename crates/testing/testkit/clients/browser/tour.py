@@ -135,6 +135,13 @@ def explain_a_backlog(person: Visitor) -> None:
     person.follow("Reset offsets")
     person.submit("Preview", {"To": "earliest", "Topic": "orders"})
     expect(person.page.get_by_role("alert")).to_contain_text("member")
+    person.page.get_by_label("Also while it runs").check()
+    person.submit("Preview", {})
+    person.sees("Its members join again")
+    person.check()
+    assert "--running" in person.command()
+    person.submit("Reset 3 partitions", {})
+    person.notice("The offsets are reset.")
 
     person.follow("Groups")
     person.follow("billing")

@@ -30,12 +30,17 @@ func group(bootstrap, topic, name, strategy string) error {
 		kgo.ConsumerGroup(name),
 		kgo.ConsumeTopics(topic),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-		kgo.DisableAutoCommit(),
-		// Callbacks wait for the records polled before to be committed.
-		kgo.BlockRebalanceOnPoll(),
-		kgo.OnPartitionsAssigned(m.assigned),
-		kgo.OnPartitionsRevoked(m.revoked),
-		kgo.OnPartitionsLost(m.lost),
+	}
+	recordMs := os.Getenv("CLIENT_RECORD_MS")
+	if recordMs == "" {
+		options = append(options,
+			kgo.DisableAutoCommit(),
+			// Callbacks wait for the records polled before to be committed.
+			kgo.BlockRebalanceOnPoll(),
+			kgo.OnPartitionsAssigned(m.assigned),
+			kgo.OnPartitionsRevoked(m.revoked),
+			kgo.OnPartitionsLost(m.lost),
+		)
 	}
 	switch strategy {
 	case "range":
@@ -58,7 +63,14 @@ func group(bootstrap, topic, name, strategy string) error {
 		return err
 	}
 	for stopping.Err() == nil {
-		m.poll(stopping, client)
+		if recordMs == "" {
+			m.poll(stopping, client)
+			continue
+		}
+		for _, record := range client.PollRecords(stopping, 10).Records() {
+			say("got", record.Partition, record.Offset)
+			time.Sleep(time.Duration(number(recordMs)) * time.Millisecond)
+		}
 	}
 	client.CloseAllowingRebalance()
 	return nil

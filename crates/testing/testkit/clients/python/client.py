@@ -162,7 +162,8 @@ def group(bootstrap, topic, name, strategy, reset="earliest"):
             "session.timeout.ms": 6000,
             "heartbeat.interval.ms": 500,
         })
-    consumer = Consumer(config)
+    record_seconds = int(os.environ.get("CLIENT_RECORD_MS", "0")) / 1000
+    consumer = Consumer(config | {"enable.auto.commit": record_seconds > 0})
     stopping = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: stopping.set())
     next_offsets = {}
@@ -210,16 +211,22 @@ def group(bootstrap, topic, name, strategy, reset="earliest"):
             next_offsets.pop(partition.partition, None)
             say("lost", partition.partition, at=idle_since)
 
-    consumer.subscribe([topic], on_assign=on_assign, on_revoke=on_revoke, on_lost=on_lost)
+    if record_seconds:
+        consumer.subscribe([topic])
+    else:
+        consumer.subscribe([topic], on_assign=on_assign, on_revoke=on_revoke, on_lost=on_lost)
     while not stopping.is_set():
-        messages = consumer.consume(100, timeout=0.2)
+        messages = consumer.consume(1 if record_seconds else 100, timeout=0.2)
         for message in messages:
             if message.error():
                 say("error", message.error().name())
                 continue
             idle_since = None
             say("got", message.partition(), message.offset())
-            next_offsets[message.partition()] = message.offset() + 1
+            if record_seconds:
+                time.sleep(record_seconds)
+            else:
+                next_offsets[message.partition()] = message.offset() + 1
         try:
             commit({message.partition() for message in messages if not message.error()})
         except KafkaException as failure:

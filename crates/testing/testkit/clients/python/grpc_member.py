@@ -12,13 +12,14 @@ from thalweg.consumer.v1 import consumer_pb2, consumer_pb2_grpc
 
 PROTOCOLS = {"consumer": consumer_pb2.GROUP_PROTOCOL_CONSUMER, "range": consumer_pb2.GROUP_PROTOCOL_CLASSIC}
 RETRY_SECONDS = 0.1
+RECORD_SECONDS = int(os.environ.get("CLIENT_RECORD_MS", "0")) / 1000
 
 
 def member(gateways: list[str], topic: str, group: str, strategy: str) -> NoReturn:
     protocol, _, returns_as = strategy.partition("+")
     start = consumer_pb2.SubscribeStart(
         group_id=group, topics=[topic], protocol=PROTOCOLS[protocol], offset_reset=consumer_pb2.OFFSET_RESET_EARLIEST,
-        credit_bytes=1 << 30, instance_id="only" if returns_as == "static" else "")
+        credit_bytes=1 << 30, instance_id="only" if returns_as == "static" else "", paced=RECORD_SECONDS > 0)
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
     for gateway in itertools.cycle(gateways):
         # A channel of its own connects at once, without the backoff of the last one.
@@ -45,6 +46,8 @@ def read(channel: grpc.Channel, start: consumer_pb2.SubscribeStart) -> str:
             for fetched in message.records.partitions:
                 for record in fetched.records:
                     say("got", fetched.partition, record.offset)
+                    if RECORD_SECONDS:
+                        time.sleep(RECORD_SECONDS)
                 position = consumer_pb2.PartitionPosition(topic=fetched.topic, partition=fetched.partition, offset=fetched.next_offset)
                 outgoing.put(consumer_pb2.SubscribeRequest(ack=consumer_pb2.PartitionPositions(partitions=[position])))
             # It has acknowledged all it got, so it is done with these before the gateway releases them.

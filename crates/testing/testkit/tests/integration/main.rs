@@ -45,3 +45,4 @@ mod streams;
 mod tiered_storage;
 mod transactions;
 mod wheel;
+mod workers;

@@ -39,6 +39,7 @@ fn a_word_count_without_its_local_state_has_the_same_counts_as_a_streams_group()
     let mut counts = prepare(&server);
     let mut application = WordCount::start(client, server.kafka());
     assert_eq!(application.wait_for(&counts), 0);
+    assert_is_not_reset(&server);
     application.stop();
 
     wait_compacted(&server, &server.data_directory(), &counts);
@@ -49,6 +50,14 @@ fn a_word_count_without_its_local_state_has_the_same_counts_as_a_streams_group()
     let tasks = serde_json::json!(["0_0", "0_1", "1_0", "1_1"]);
     assert_eq!(group["members"][0]["active_tasks"], tasks);
     assert_eq!(server.json("group lag words")[0]["partitions"].as_array().map(Vec::len), Some(4));
+    assert_is_not_reset(&server);
+}
+
+/// Its stores would no longer match its offsets.
+fn assert_is_not_reset(server: &Server) {
+    let mut reset = server.command_of("group reset words --running --topic text --to earliest");
+    let refusal = finish(&mut reset, b"").expect_failure();
+    assert!(refusal.contains("Kafka Streams cannot be reset while it runs"), "{refusal}");
 }
 
 #[test]

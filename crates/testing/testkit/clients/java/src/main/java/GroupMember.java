@@ -5,6 +5,7 @@ import java.util.Collection;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.locks.LockSupport;
 import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.clients.consumer.CooperativeStickyAssignor;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
@@ -17,6 +18,8 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
 /** Reads as a member of a group until SIGTERM, commits what it has read, and says what it does. */
 final class GroupMember implements ConsumerRebalanceListener {
+    private static final int RECORD_MS = Integer.parseInt(System.getenv().getOrDefault("CLIENT_RECORD_MS", "0"));
+
     private final KafkaConsumer<byte[], byte[]> consumer;
     private final Map<TopicPartition, Long> nextOffsets = new HashMap<>();
     private volatile boolean stopping;
@@ -24,7 +27,10 @@ final class GroupMember implements ConsumerRebalanceListener {
     GroupMember(String bootstrap, String group, String strategy, String reset) {
         Map<String, Object> settings = new HashMap<>(Map.of(
             "bootstrap.servers", bootstrap, "group.id", group,
-            "enable.auto.commit", false, "auto.offset.reset", reset));
+            "enable.auto.commit", RECORD_MS > 0, "auto.offset.reset", reset));
+        if (RECORD_MS > 0) {
+            settings.put("max.poll.records", 10);
+        }
         if (strategy.equals("consumer")) {
             settings.put("group.protocol", "consumer");
         } else {
@@ -59,7 +65,11 @@ final class GroupMember implements ConsumerRebalanceListener {
             var records = consumer.poll(Duration.ofMillis(200));
             for (var record : records) {
                 say("got", record.partition(), record.offset());
-                nextOffsets.put(new TopicPartition(topic, record.partition()), record.offset() + 1);
+                if (RECORD_MS > 0) {
+                    LockSupport.parkNanos(RECORD_MS * 1_000_000L);
+                } else {
+                    nextOffsets.put(new TopicPartition(topic, record.partition()), record.offset() + 1);
+                }
             }
             commit(records.partitions());
         }
