@@ -14,6 +14,7 @@
 
 mod appends;
 mod fetch;
+mod keys;
 mod log;
 mod markers;
 mod nodes;
@@ -22,11 +23,13 @@ mod pulse;
 mod reads;
 mod share;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use thalweg_kafka::fetch::FetchMemory;
 use thalweg_metadata_core::ConfigTarget;
 use thalweg_metadata_core::config::{Entry, describe_all_brokers};
@@ -38,6 +41,7 @@ use thalweg_types::{
     IsolationLevel, LeaderEpoch, LogIndex, Marker, NodeId, Offset, PartitionIndex, ProducerEpoch,
     ProducerId, TopicId, TopicName, TopicPartition,
 };
+use tokio::time::Instant;
 use tonic::transport::Channel;
 
 use crate::calls::{
@@ -51,6 +55,7 @@ use crate::transactions::{MarkerAuthor, PartitionProducers, ProducerFilter};
 use appends::Appends;
 use fetch::Counted;
 pub use fetch::{Origin, Resting};
+pub use keys::KeysCall;
 pub use log::LeaderLog;
 use markers::Markers;
 use nodes::Nodes;
@@ -104,6 +109,8 @@ pub struct RoutedBrokers {
     appends: Appends,
     markers: Markers,
     reads: Reads,
+    /// When the replicas of a topic were last told to keep its key index.
+    reminded: Mutex<HashMap<TopicId, Instant>>,
     gathered: Option<FetchMemory>,
     rack: Option<String>,
 }
@@ -125,7 +132,8 @@ impl RoutedBrokers {
         let reads = Reads::new(feed.clone(), nodes, options.leader_wait_max);
         let (markers, gathered) =
             (Markers::default(), options.gathered_bytes_max.map(FetchMemory::new));
-        Self { feed, appends, markers, reads, gathered, rack: options.rack.clone() }
+        let reminded = Mutex::default();
+        Self { feed, appends, markers, reads, reminded, gathered, rack: options.rack.clone() }
     }
 
     /// Like [`BrokerPort::produce`]. With a topic id, it never appends to another topic of the same name.

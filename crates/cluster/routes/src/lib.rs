@@ -36,7 +36,7 @@ mod transactions;
 mod verification;
 pub mod wire;
 
-pub use brokers::{Impatient, LeaderLog, Origin, Resting, RoutedBrokers, RoutedOptions};
+pub use brokers::{Impatient, KeysCall, LeaderLog, Origin, Resting, RoutedBrokers, RoutedOptions};
 pub use calls::{
     BrokerStorage, EpochEnd, FetchCall, FetchPartition, FetchedPartition, ListedOffset,
     OffsetQuery, ProduceCall, Produced, ReplicaUsage,

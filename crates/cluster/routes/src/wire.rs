@@ -206,7 +206,7 @@ fn invalid_response(why: &impl std::fmt::Display) -> Error {
     Error::new(ErrorCode::UnknownServerError, message).not_applied()
 }
 
-fn wrong_count() -> Error {
+pub(crate) fn wrong_count() -> Error {
     let message = "a broker returned the wrong number of partitions";
     Error::new(ErrorCode::UnknownServerError, message).outcome_unknown()
 }

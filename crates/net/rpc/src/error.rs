@@ -48,6 +48,8 @@ pub struct Error {
     pub stored_records: Option<Box<proto::StoredRecords>>,
     /// The batch that has the id or number of a produce request.
     pub earlier_batch: Option<Box<proto::EarlierBatch>>,
+    /// Of a write that expected another offset of its key.
+    pub key_offset: Option<i64>,
 }
 
 /// A record that breaks a rule of its topic.
@@ -85,6 +87,7 @@ impl Error {
             record_errors: Box::default(),
             stored_records: None,
             earlier_batch: None,
+            key_offset: None,
         }
     }
 

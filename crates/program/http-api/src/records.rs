@@ -1,4 +1,4 @@
-//! `/v1/topics/TOPIC/records`.
+//! `/v1/topics/TOPIC/records` and `/v1/topics/TOPIC/keys/KEY`.
 //!
 //! | question | file |
 //! |---|---|
@@ -10,11 +10,13 @@
 //! | where does a GET begin, and what does it show? | `reading.rs` |
 //! | a page of records | `read.rs` |
 //! | an event stream | `follow.rs` |
+//! | the value of one key | `keys.rs` |
 
 mod encode;
 mod fates;
 pub(crate) mod follow;
 mod input;
+pub(crate) mod keys;
 pub(crate) mod read;
 mod reading;
 pub(crate) mod rest_proxy;

@@ -20,7 +20,7 @@ use crate::heed::Heed;
 use crate::limits::RequestPermit;
 use crate::media::ContentType;
 use crate::problem::Problem;
-use crate::records::{follow, read, rest_proxy, write};
+use crate::records::{follow, keys, read, rest_proxy, write};
 use crate::{Shared, connect, faults, media, openapi, registry};
 
 /// Whatever a record holds, a browser neither guesses that it is a page nor runs any of it.
@@ -118,6 +118,9 @@ async fn respond(
         }
         (["v1", "topics", topic, "records"], &Method::POST) => write::post(call, topic, body).await,
         (["v1", "topics", _, "records"], _) => Err(Problem::method("GET, POST")),
+        (["v1", "topics", topic, "keys", key @ ..], _) => {
+            keys::answer(call, topic, &key.join("/"), body).await
+        }
         (["topics", topic] | ["topics", topic, ""], &Method::POST) => {
             rest_proxy::post(call, topic, None, body).await
         }

@@ -28,6 +28,7 @@ use crate::admission::Admission;
 use crate::error::{AppendError, ConditionError, FetchError, Unknown};
 use crate::fetch::{FetchCall, FetchMemory, fetch};
 use crate::hosting::{BacklogTicket, Hosted};
+use crate::keys::KeyIndexes;
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
 use crate::partition::{Condition, CoordinatorCondition, LineBudget, Partition, Pending};
@@ -57,6 +58,7 @@ pub struct Broker {
     pub(crate) metrics: Metrics,
     pub(crate) log_dir: Arc<LogDir>,
     pub(crate) strays: Arc<Strays>,
+    pub(crate) key_indexes: Arc<KeyIndexes>,
     pub(crate) recalls: thalweg_kafka::Recalls,
     /// Held by the thread that makes a storage report.
     pub(crate) report_turn: Arc<tokio::sync::Mutex<()>>,

@@ -38,6 +38,10 @@ impl Broker {
             Vec::from_iter(hosted.iter().filter_map(|it| drop_deleted(it, &topics, &holds)))
         };
         reasons.extend(blocking(drop_deleted).await);
+        let indexes = timeout_at(end, self.key_indexes.erase()).await;
+        if !indexes.unwrap_or(false) {
+            reasons.push(("its key index has not been renewed yet".to_owned(), true));
+        }
         let erased = self.erase_files(end).await;
         reasons.extend(
             erased.unwrap_or_else(|it| vec![(format!("cannot read its disk: {it}"), true)]),

@@ -55,6 +55,10 @@ pub enum Unknown {
 pub enum ConditionError {
     #[error("the log ends at {end}, not at {expected}")]
     End { expected: Offset, end: Offset },
+    #[error("the key has changed: its offset is {present}, not {expected} (-1: it has no value)")]
+    Key { expected: Offset, present: Offset },
+    #[error("the partition changed while the key was looked up")]
+    KeyInDoubt,
     #[error("the log end offset matches, but another writer made the last append")]
     Chain,
     #[error("coordinator epoch {given} is fenced: the current epoch is {current}")]
@@ -332,7 +336,8 @@ impl Unknown {
 impl ConditionError {
     pub fn code(self) -> ErrorCode {
         match self {
-            Self::End { .. } | Self::Chain => ErrorCode::InvalidUpdateVersion,
+            Self::End { .. } | Self::Key { .. } | Self::Chain => ErrorCode::InvalidUpdateVersion,
+            Self::KeyInDoubt => ErrorCode::ReplicaNotAvailable,
             Self::Deposed { .. } => ErrorCode::NotCoordinator,
             Self::UnknownCoordinator { .. } => ErrorCode::UnknownLeaderEpoch,
             Self::NotCoordinated => ErrorCode::InvalidRequest,

@@ -133,6 +133,15 @@ pub(crate) async fn fetch_at_once(
     answer(call, memory, scan(call, call.bounds.max_bytes, None)).await
 }
 
+/// Reads one partition for the broker itself, which counts as no traffic of the topic. It waits only for a remote log.
+pub(crate) async fn fetch_for_itself(call: &FetchCall) -> Result<Fetched, FetchError> {
+    let mut scan = scan(call, call.bounds.max_bytes, None);
+    if scan.remote_fetch_wait.is_some() {
+        scan = wait_for_more(call).await;
+    }
+    load_all(call, None, scan).await.pop().unwrap_or(Ok(Fetched::NOTHING))
+}
+
 /// Returns when a partition has records, an error or a higher high watermark, or when the call's wait is over.
 pub(crate) async fn await_change(call: &FetchCall, high_watermark: Offset) {
     let deadline = Instant::now() + call.bounds.max_wait;

@@ -27,6 +27,7 @@ pub(crate) const RULES: AppendRules = AppendRules {
     decompressed_record_bytes_max: usize::MAX,
     keys_required: false,
     checks_schemas: [false; 2],
+    key_index: None,
     timestamps: thalweg_log_core::TimestampLimits::NONE,
     compression: None,
 };

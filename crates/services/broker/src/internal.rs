@@ -8,6 +8,7 @@ mod configs;
 mod convert;
 mod drain;
 mod fetch;
+mod keys;
 mod markers;
 mod mirrors;
 mod records;
@@ -144,6 +145,10 @@ impl proto::broker_server::Broker for InternalCalls {
     thalweg_rpc::unary! { self, request;
         find_epoch_ends(proto::FindEpochEndsRequest) -> proto::FindEpochEndsResponse
             = records::epoch_ends(&self.broker, request.into_inner()).await?;
+        find_keys(proto::FindKeysRequest) -> proto::FindKeysResponse
+            = keys::find(&self.broker, request.into_inner()).await?;
+        write_key(proto::WriteKeyRequest) -> proto::AppendResult
+            = keys::write(&self.broker, request.into_inner()).await?;
         delete_records(proto::DeleteRecordsRequest) -> proto::DeleteRecordsResponse
             = records::delete(&self.broker, request.into_inner()).await?;
         describe_mirrored_logs(mirror::DescribeLogsRequest) -> mirror::DescribeLogsResponse

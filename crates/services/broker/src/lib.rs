@@ -6,11 +6,11 @@
 //! |---|---|
 //! | starting | `start` |
 //! | protocols | `kafka`; `internal`, the gRPC service for other nodes, with `grpc_errors` |
-//! | features | `share` (share groups), `backup` |
+//! | features | `share` (share groups), `backup`, `key_calls` (look-ups and conditional writes) |
 //! | administration | `configs`, `deletion`, `erasure`, `losses`, `maintenance`, `shutdown`, `storage_report` |
 //! | writes | `produce`, then `transactions`, then `append`, then `request_ids` |
 //! | the running broker | [`broker`], which holds all that is below |
-//! | background work | `tasks`, `replication`, `tiering`, `metadata_copy`, `producer_budget` |
+//! | background work | `tasks`, `replication`, `tiering`, `keys` (the key index), `metadata_copy`, `producer_budget` |
 //! | reads and checks | [`fetch`], `schema_check`, `record_errors`, `admission` |
 //! | observing | `metrics`, `log_events`, `health`, `compaction_report` |
 //! | partitions | `hosting` applies the metadata; `partition` is the critical section of one replica |
@@ -53,6 +53,8 @@ mod health;
 mod hosting;
 mod internal;
 mod kafka;
+mod key_calls;
+mod keys;
 mod log_events;
 mod losses;
 mod maintenance;

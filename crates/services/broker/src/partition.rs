@@ -105,6 +105,8 @@ pub(crate) struct AppendRules {
     pub(crate) keys_required: bool,
     /// `thalweg.schema.check` contains `key`, and `value`.
     pub(crate) checks_schemas: [bool; 2],
+    /// `thalweg.key.index`; `None` is `auto`.
+    pub(crate) key_index: Option<bool>,
     /// The log checks these too, but cannot name the records.
     pub(crate) timestamps: TimestampLimits,
     /// `compression.type`; `None` keeps what the producer chose.

@@ -7,6 +7,7 @@ use thalweg_record::BatchHeader;
 use thalweg_routes::Transaction;
 use thalweg_storage::Appended;
 use thalweg_types::Acks;
+use tokio::sync::MutexGuard;
 
 use crate::append::Submitted;
 use crate::broker::Broker;
@@ -30,15 +31,7 @@ impl Broker {
     ) -> Result<Submitted, AppendError> {
         let header = BatchHeader::parse(&batch).ok();
         let refused = |_: &AppendError| header.iter().for_each(|it| partition.handle_refusal(it));
-        let _turn = match partition.rules().checks_schemas {
-            [false, false] => None,
-            parts => {
-                let turn = Box::pin(self.schemas.check(&self.feed, partition, &batch, parts)).await;
-                let count =
-                    |error: &_| self.metrics.count_append(partition, Err(error), batch.len());
-                Some(turn.inspect_err(count).inspect_err(refused)?)
-            }
-        };
+        let _turn = self.check_schemas(partition, &batch).await.inspect_err(refused)?;
         let is_transactional = header.is_some_and(|it| it.attributes.is_transactional());
         let Some(transaction) = transaction.filter(|_| is_transactional) else {
             return self
@@ -60,6 +53,21 @@ impl Broker {
             Err(error) => self.metrics.count_append(partition, Err(error), bytes),
         }
         submitted.inspect_err(refused)
+    }
+
+    /// Hold the result until the batch is appended, so that no later one passes it.
+    pub(crate) async fn check_schemas<'a>(
+        &self,
+        partition: &'a Partition,
+        batch: &[u8],
+    ) -> Result<Option<MutexGuard<'a, ()>>, AppendError> {
+        let parts = partition.rules().checks_schemas;
+        if parts == [false, false] {
+            return Ok(None);
+        }
+        let turn = Box::pin(self.schemas.check(&self.feed, partition, batch, parts)).await;
+        turn.map(Some)
+            .inspect_err(|error| self.metrics.count_append(partition, Err(error), batch.len()))
     }
 
     /// Waits, at most `wait` in all, until a submitted batch is appended and may be acknowledged.

@@ -90,6 +90,7 @@ mod tests {
         decompressed_record_bytes_max: usize::MAX,
         keys_required: true,
         checks_schemas: [false; 2],
+        key_index: None,
         timestamps: TimestampLimits { before_ms: 1_000, after_ms: 1_000 },
         compression: None,
     };

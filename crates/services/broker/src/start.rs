@@ -28,6 +28,7 @@ use crate::blocking::spawn_blocking;
 use crate::broker::Broker;
 use crate::configs::own_configs;
 use crate::hosting::Reconciler;
+use crate::keys::KeyIndexes;
 use crate::log_events::LogEvents;
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
@@ -174,6 +175,11 @@ impl Broker {
         let keeping = Arc::clone(&producer_budget).keep(hosted, clock.clone(), metrics.clone());
         tasks.add("the task that expires request ids", keeping);
         tasks.wait_reconciled(registered_at).await.ok_or(StartError::FeedEnded)?;
+        let key_indexes = KeyIndexes::new(Arc::clone(&log_dir), Arc::clone(&events.hosted));
+        tasks.add(
+            "the task that keeps key indexes",
+            Arc::clone(&key_indexes).keep(tasks.reconciled()),
+        );
         unfence(&session, &tasks).await?;
 
         let broker = Arc::new_cyclic(|broker| Self {
@@ -199,6 +205,7 @@ impl Broker {
             metrics,
             log_dir,
             strays,
+            key_indexes,
             recalls: thalweg_kafka::Recalls::default(),
             report_turn: Arc::default(),
             tasks,

@@ -5,6 +5,7 @@ mod credit;
 mod fetch;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
+mod get;
 mod messages;
 mod offsets;
 mod read;
@@ -12,6 +13,7 @@ mod reader;
 mod search;
 mod stream;
 mod subscribe;
+mod table;
 
 use std::sync::Arc;
 
@@ -78,6 +80,14 @@ impl proto::consumer_server::Consumer for ConsumerService {
         let (context, room) = (context_of(&request), ResponseRoom::of(&request));
         let found = search::search(&self.0, &self.1, request.into_inner(), &context, room);
         Ok(Response::new(Encoded::of(&found.await?)))
+    }
+
+    async fn get(
+        &self,
+        request: Request<proto::GetRequest>,
+    ) -> Result<Response<proto::GetResponse>, Status> {
+        let (context, room) = (context_of(&request), ResponseRoom::of(&request));
+        Ok(Response::new(get::get(&self.0, request.into_inner(), &context, &room).await?))
     }
 
     async fn list_offsets(

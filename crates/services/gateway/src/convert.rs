@@ -157,3 +157,8 @@ pub(crate) fn shown(text: &str) -> String {
 
 /// A partition, by the names callers use.
 pub(crate) type Name = (String, i32);
+
+/// A key that is looked up, or written if it is unchanged.
+pub(crate) fn indexed_key(key: &[u8]) -> Result<(), Error> {
+    at_most("the length of a key", key.len(), 64 << 10).map(drop)
+}

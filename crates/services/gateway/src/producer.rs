@@ -6,6 +6,7 @@
 
 mod attempt;
 mod batches;
+mod by_key;
 mod delivery;
 mod failure;
 #[cfg(feature = "fuzzing")]

@@ -166,6 +166,7 @@ impl Flow {
             }
             "/thalweg.producer.v1.Producer/ProduceStream" => (QuotaKind::ProducerBytes, true),
             "/thalweg.consumer.v1.Consumer/Fetch"
+            | "/thalweg.consumer.v1.Consumer/Get"
             | "/thalweg.queue.v1.Queue/Take"
             | SEARCH_PATH => (QuotaKind::ConsumerBytes, false),
             "/thalweg.consumer.v1.Consumer/Read"

@@ -60,7 +60,7 @@ macro_rules! catalogue {
 
             /// Whether it is a bug of the gateway, which its simulation finds, or the checker with real processes.
             pub fn is_of_gateways(self) -> bool {
-                (Self::M134..=Self::M138).contains(&self) || self == Self::M140
+                (Self::M134..=Self::M138).contains(&self) || self == Self::M140 || self == Self::M141
             }
 
             /// Whether it is a bug of a broker's or a controller's files, which only simulations with the real ones find.
@@ -212,6 +212,7 @@ catalogue! {
     M138 "A reader goes on at its offset although an unclean election has replaced the records before it.",
     M139 "A leader in doubt goes on although one in-sync follower has not confirmed it.",
     M140 "A subscriber's commit passes a record that is not finished.",
+    M141 "Get answers from the key index without the records behind it.",
 }
 
 /// Whether the given bug is planted on this thread. Combine it with a rule's condition, using `||`

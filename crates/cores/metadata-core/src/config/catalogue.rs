@@ -156,6 +156,9 @@ pub(super) const TOPIC: &[Definition] = configs! {
     "thalweg.durability" String Some("fsync"), Allowed::OneOf(DURABILITIES), ["thalweg.durability"], Dynamic,
         "A record is committed once all in-sync replicas have it on disk (fsync) or in memory \
          (replicated).";
+    "thalweg.key.index" String Some("auto"), Allowed::OneOf(&["auto", "true", "false"]), [], Dynamic,
+        "Whether brokers keep an index of the keys: from the first look-up on (auto), always, or \
+         never.";
     "thalweg.protobuf.key" String Some(""), Allowed::Any, [], Dynamic,
         "Like thalweg.protobuf.value, for keys.";
     "thalweg.protobuf.value" String Some(""), Allowed::Any, [], Dynamic,

@@ -19,6 +19,8 @@ pub struct TopicConfig {
     pub cleanup_compact: bool,
     /// `thalweg.schema.check` contains `key`, and `value`.
     pub checks_schemas: [bool; 2],
+    /// `thalweg.key.index`; `None` is `auto`.
+    pub key_index: Option<bool>,
     /// `thalweg.protobuf.key` and `thalweg.protobuf.value`.
     pub plain_protobuf: [Option<PlainProtobuf>; 2],
     /// `compression.type`; `None` keeps what the producer chose.
@@ -85,6 +87,7 @@ impl TopicConfig {
             cleanup_delete: !is_kept && list(&policy).any(|item| item == "delete"),
             cleanup_compact: !is_kept && list(&policy).any(|item| item == "compact"),
             checks_schemas: ["key", "value"].map(|part| list(&checked).any(|item| item == part)),
+            key_index: values.text("thalweg.key.index").parse().ok(),
             plain_protobuf: ["thalweg.protobuf.key", "thalweg.protobuf.value"]
                 .map(|name| PlainProtobuf::parse(&values.text(name))),
             compression_type,

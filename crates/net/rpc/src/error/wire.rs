@@ -137,6 +137,7 @@ impl Error {
             record_errors: self.record_errors.iter().cloned().map(named).collect(),
             stored_records: self.stored_records.clone(),
             earlier_batch: self.earlier_batch.clone(),
+            key_offset: self.key_offset,
         }
     }
 
@@ -168,6 +169,7 @@ impl Error {
             record_errors,
             stored_records: detail.stored_records,
             earlier_batch: detail.earlier_batch,
+            key_offset: detail.key_offset,
         }
     }
 }

@@ -86,6 +86,8 @@ const ROWS: &[(&str, &[Role])] = &[
     ("broker.v1.Broker/AwaitShare", &[Gateway]),
     ("broker.v1.Broker/DescribeWindows", &[Gateway]),
     ("broker.v1.Broker/FindEpochEnds", &[Gateway]),
+    ("broker.v1.Broker/FindKeys", &[Gateway]),
+    ("broker.v1.Broker/WriteKey", &[Gateway]),
     ("broker.v1.Broker/DeleteRecords", &[Gateway]),
     ("broker.v1.Broker/DescribeMirroredLogs", &[Gateway]),
     ("broker.v1.Broker/AppendMirrored", &[Gateway]),

@@ -5,6 +5,7 @@
 pub(crate) mod arguments;
 mod decoder;
 mod format;
+mod latest;
 mod member;
 mod newest_first;
 mod pages;
@@ -41,6 +42,9 @@ const PARTITION_BYTES: u32 = 4 * 1024 * 1024;
 const POLL_RECORDS: &str = "10000";
 
 pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Consume) -> Result<(), Failure> {
+    if arguments.latest {
+        return latest::run(&Server::at(bootstrap)?, &arguments).await;
+    }
     if let Some(group) = &arguments.queue {
         return queue::run(&Server::at(bootstrap)?, &arguments, group).await;
     }

@@ -11,7 +11,7 @@ use thalweg_telemetry::ops::Guard;
 use crate::media::text;
 use crate::problem::Problem;
 
-const EXPOSED: &str = "thalweg-next, thalweg-warning, thalweg-error, thalweg-retriable";
+const EXPOSED: &str = "etag, thalweg-next, thalweg-warning, thalweg-error, thalweg-retriable";
 
 pub(crate) fn check_site(guard: &Guard, head: &Head) -> Result<(), Problem> {
     let of = |name| text(&head.headers, name);
@@ -30,7 +30,7 @@ pub(crate) fn check_site(guard: &Guard, head: &Head) -> Result<(), Problem> {
 /// For a site that [`check_site`] has let through.
 pub(crate) fn preflight(request: &HeaderMap) -> Response {
     let fixed = [
-        (header::ACCESS_CONTROL_ALLOW_METHODS, "GET, POST"),
+        (header::ACCESS_CONTROL_ALLOW_METHODS, "GET, POST, PUT, DELETE"),
         (header::ACCESS_CONTROL_MAX_AGE, "600"),
     ];
     let asked = request.get(header::ACCESS_CONTROL_REQUEST_HEADERS);

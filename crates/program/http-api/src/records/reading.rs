@@ -94,6 +94,7 @@ impl Reading {
                 .text("where")?
                 .map(|expression| RecordFilter { expression, ..RecordFilter::default() }),
             partitions: named.iter().copied().collect(),
+            latest_per_key: query.choice("latest_per_key", [("false", false), ("true", true)])?,
             ..ReadRequest::default()
         };
         let (style, decodes) = (

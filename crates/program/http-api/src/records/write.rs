@@ -152,7 +152,7 @@ fn in_seconds(records: &[Record]) -> Option<String> {
     ))
 }
 
-fn header(given: &str) -> Result<Header, Problem> {
+pub(super) fn header(given: &str) -> Result<Header, Problem> {
     let (key, value) =
         given.split_once('=').ok_or_else(|| Problem::input("expected header=NAME=VALUE"))?;
     Ok(Header { key: key.to_owned(), value: Some(value.to_owned().into()) })

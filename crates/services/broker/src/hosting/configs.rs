@@ -26,6 +26,7 @@ pub(super) fn append_rules(config: &TopicConfig) -> AppendRules {
             .unwrap_or(usize::MAX),
         keys_required: config.cleanup_compact,
         checks_schemas: config.checks_schemas,
+        key_index: config.key_index,
         timestamps: match config.timestamp_type {
             TimestampType::CreateTime => TimestampLimits {
                 before_ms: config.timestamp_before_max_ms,

@@ -342,7 +342,7 @@ fn own(batch: Bytes) -> BytesMut {
     unshared.unwrap_or_else(|shared| BytesMut::from(&shared[..]))
 }
 
-fn acknowledged_result(
+pub(super) fn acknowledged_result(
     broker: &Broker,
     number: u64,
     at: &TopicPartition,

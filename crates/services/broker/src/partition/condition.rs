@@ -104,7 +104,7 @@ impl Partition {
         Err(ConditionError::End { expected, end }.into())
     }
 
-    pub(super) fn has_already(&self, header: &BatchHeader, epoch: LeaderEpoch) -> bool {
+    pub(crate) fn has_already(&self, header: &BatchHeader, epoch: LeaderEpoch) -> bool {
         if header.producer_id == ProducerId::NONE {
             return false;
         }

@@ -19,6 +19,7 @@ use super::reader::{
     self, Appetite, Cause, Cut, Event, Gap, Matcher, Piece, Reader, STARTS_WAIT_MAX, Start, Survey,
     Terms, Track,
 };
+use super::table::{Table, ends};
 use crate::convert;
 use crate::decode::{Form, Purpose};
 use crate::registry::Registry;
@@ -44,6 +45,7 @@ struct Read<'a> {
     reader: Reader,
     room: ResponseRoom,
     skips_deleted: bool,
+    table: Option<Table>,
     /// The last response, without its records.
     sent: proto::ReadResponse,
     /// The cursor may have changed since then.
@@ -60,9 +62,10 @@ pub(super) async fn read(
 ) -> Result<(), Error> {
     let work = async {
         let (skips_deleted, sent) = (request.skip_deleted, proto::ReadResponse::default());
+        let table = Table::of(&shared, &request)?;
         let (reader, wait_max) = open(&shared, &registry, request, &context, room.clone()).await?;
         let mut read =
-            Read { messages: &messages, reader, room, skips_deleted, sent, has_news: true };
+            Read { messages: &messages, reader, room, skips_deleted, table, sent, has_news: true };
         read.begin(wait_max).await?;
         read.run().await
     };
@@ -208,7 +211,10 @@ impl Read<'_> {
     async fn take(&mut self, event: Event) -> Result<(), Error> {
         match event {
             Event::Records => {
-                if let Some(cut) = self.reader.cut(usize::MAX, |_| usize::MAX).await? {
+                if let Some(mut cut) = self.reader.cut(usize::MAX, |_| usize::MAX).await? {
+                    if let Some(table) = &self.table {
+                        table.thin(ends(&self.reader), &mut cut.pieces).await?;
+                    }
                     self.send(Some(cut)).await;
                 }
             }

@@ -21,6 +21,7 @@ const PUSHBACK_TRAILER: &str = "grpc-retry-pushback-ms";
 /// What a call's headers say about its requests.
 pub(super) struct Attempt {
     is_retry: bool,
+    is_stream: bool,
     request_id: Option<String>,
 }
 
@@ -40,17 +41,22 @@ impl Attempt {
             }
         }
         let is_retry = headers.contains_key(RETRY_HEADER);
-        Ok(Self { is_retry, request_id: request_id.map(str::to_owned) })
+        Ok(Self { is_retry, is_stream: false, request_id: request_id.map(str::to_owned) })
     }
 
     pub(super) fn of_stream(headers: &MetadataMap) -> Result<Self, Error> {
         let why = "cannot stand for a stream; give each request its own request_id";
         let given = REQUEST_ID_HEADERS.into_iter().find(|name| headers.contains_key(*name));
-        given.map_or_else(|| Self::of_call(headers), |name| Err(refusal(name, why)))
+        given.map_or(Ok(()), |name| Err(refusal(name, why)))?;
+        Ok(Self { is_stream: true, ..Self::of_call(headers)? })
     }
 
     /// Gives the request the id of the headers, and says whether it is repeatable.
     pub(super) fn admit(&mut self, request: &mut proto::ProduceRequest) -> Result<bool, Error> {
+        if self.is_stream && request.expected_key_offset.is_some() {
+            let message = "expected_key_offset must not be set in ProduceStream; call Produce";
+            return Err(Error::invalid_request(message));
+        }
         let is_idempotent = !request.request_id.is_empty()
             || !request.producer_token.is_empty()
             || request.producer.is_some()

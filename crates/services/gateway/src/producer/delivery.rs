@@ -16,6 +16,7 @@ use thalweg_types::{
 use tokio::time::Instant;
 
 use super::batches::{Part, compressed};
+use super::by_key;
 use super::order::Order;
 use super::plan::Plan;
 use super::sharing::Sharing;
@@ -206,7 +207,12 @@ impl<'a> Delivery<'a> {
             BatchHeader::parse(&batch).is_ok_and(|it| it.producer_id != ProducerId::NONE);
         let sent = has_producer.then(|| Bytes::copy_from_slice(&batch));
         let compression = self.pending_compression;
-        let mut result = if self.topic_is_new {
+        let expected_key_offset =
+            self.order.expected_key_offset.filter(|_| self.expected_offset.is_none());
+        let mut result = if let Some(expected) = expected_key_offset {
+            let call = self.call(part.partition, batch, timeout);
+            Box::pin(by_key::write(self.shared, self.context, self.order, call, expected)).await
+        } else if self.topic_is_new {
             let batch = compressed(batch, compression)?;
             Box::pin(self.deliver_to_new_partition(part.partition, batch, timeout)).await
         } else if let Some((Sharer { sharing, has_waited }, bytes_max)) = self.sharer {

@@ -37,6 +37,7 @@ pub(super) struct Order {
     pub(super) request_id: Option<String>,
     pub(super) transaction: Option<Transaction>,
     pub(super) expected_offset: Option<Offset>,
+    pub(super) expected_key_offset: Option<Offset>,
 }
 
 /// The data to write.
@@ -68,6 +69,7 @@ pub(super) fn check(request: ProduceRequest) -> Result<(Order, Load), Error> {
         producer: request.producer.as_ref().map(check_producer).transpose()?,
         transaction: check_transaction(transactional_id)?,
         expected_offset: request.expected_offset.map(Offset),
+        expected_key_offset: request.expected_key_offset.map(Offset),
         numbered,
         request_id,
     };
@@ -90,7 +92,21 @@ pub(super) fn check(request: ProduceRequest) -> Result<(Order, Load), Error> {
         Some(Payload::Records(_)) => check_records(&order, records)?,
         Some(Payload::Batch(batch)) => check_batch(&order, batch)?,
     };
+    order.expected_key_offset.map(|it| check_key_condition(&order, &load, it)).transpose()?;
     Ok((order, load))
+}
+
+fn check_key_condition(order: &Order, load: &Load, expected: Offset) -> Result<(), Error> {
+    ensure(expected >= Offset::NONE, "expected_key_offset must be an offset, or -1 for none")?;
+    let is_alone =
+        order.expected_offset.is_none() && order.producer.is_none() && order.numbered.is_none();
+    let message =
+        "expected_offset, producer and producer_token must not be set with expected_key_offset";
+    ensure(is_alone, message)?;
+    // After an election, another record could get the offset of one that was acknowledged early.
+    ensure(order.acks == Acks::All, "acks must be ACKS_ALL with expected_key_offset")?;
+    let is_one = matches!(load, Load::Records(records) if records.count == 1);
+    ensure(is_one, "expected_key_offset requires exactly one record in records")
 }
 
 pub(super) fn internal_topic(topic: &TopicName) -> Error {

@@ -55,6 +55,7 @@ pub(super) async fn plan(
     let mut turn = turn.transpose()?;
     let is_plain = order.producer.is_none()
         && order.expected_offset.is_none()
+        && order.expected_key_offset.is_none()
         && order.request_id.is_none()
         && turn.is_none()
         && matches!(&load, Load::Records(records) if order.compression == CompressionType::None

@@ -107,10 +107,10 @@ pub(super) async fn encode(
     let part = if is_key { Part::Key } else { Part::Value };
     let config = config_of(call.registry, &call.context.caller, &topic);
     // A topic that checks schema ids would refuse data without one.
-    let config = config.filter(|config| !config.checks_schemas[part as usize]);
+    let needs_id = config.as_ref().is_some_and(|config| config.checks_schemas[part as usize]);
     let plain = config.and_then(|config| config.plain_protobuf[part as usize].clone());
     let plain = plain.filter(|plain| subject.is_empty() || subject == plain.subject);
-    let is_plain = plain.is_some();
+    let is_plain = plain.is_some() && !needs_id;
     if let Some(plain) = plain {
         subject = plain.subject;
         message = Some(message).filter(|it| !it.is_empty()).or(plain.message).unwrap_or_default();

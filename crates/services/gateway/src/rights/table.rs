@@ -44,6 +44,7 @@ const CONSUMER: &[(&str, Row)] = &[
     ("Fetch", Named),
     ("FetchStream", Named),
     ("Search", Named),
+    ("Get", Named),
     ("ListOffsets", Named),
     ("Commit", Named),
     ("CommittedOffsets", Named),

@@ -15,6 +15,7 @@ use crate::commands::consume::format::Format;
   thalweg consume orders --from -10
   thalweg consume orders --newest-first --count 10
   thalweg consume orders --decode
+  thalweg consume stock --latest --with-key apple
   thalweg consume orders --from 2h --until 1h
   thalweg consume orders --where 'value.total > 100' --follow
   thalweg consume orders returns --format '%t %k=%s\\n'
@@ -85,6 +86,12 @@ pub(crate) struct Consume {
     /// Read backwards from --until or the end to --from, and merge the partitions by timestamp.
     #[arg(long, conflicts_with_all = ["follow", "group", "queue", "kafka"])]
     pub(crate) newest_first: bool,
+
+    /// Read the topic as a table: only the newest record of each key, without deleted keys. With
+    /// --with-key, look that key up.
+    #[arg(long, conflicts_with_all = ["group", "queue", "kafka", "pattern", "newest_first"])]
+    #[arg(conflicts_with_all = ["from", "until", "isolation"])]
+    pub(crate) latest: bool,
     /// Isolation level. read-committed skips aborted records, and stops at the first open
     /// transaction. read-uncommitted shows all records.
     #[arg(long, value_enum, default_value_t = Isolation::ReadCommitted, value_name = "LEVEL")]

@@ -24,8 +24,8 @@ const BYTES_PER_CALL: u32 = 16 << 20;
 const WAIT_MS: u32 = 5000;
 
 /// How long a search goes on without progress while leaders or gateways change.
-const RETRY_TIME_MAX: Duration = Duration::from_secs(60);
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
+pub(super) const RETRY_TIME_MAX: Duration = Duration::from_secs(60);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 pub(super) fn filter(filter: &Filter) -> Option<proto::RecordFilter> {
     let Filter { expression, contains, with_key } = filter;
@@ -94,10 +94,7 @@ impl Undecided {
     /// Prints the reason for the first such record.
     pub(super) fn count(&mut self, page: &proto::SearchResponse) {
         if self.0 == 0 && page.undecided_records > 0 {
-            let reason = thalweg_notation::hidden::escaped(&page.undecided_reason, &[]);
-            eprintln!(
-                "thalweg: a record does not match, because the expression has no result: {reason}"
-            );
+            tell_undecided(&page.undecided_reason);
         }
         self.0 += page.undecided_records;
     }
@@ -110,6 +107,11 @@ impl Undecided {
             );
         }
     }
+}
+
+pub(super) fn tell_undecided(reason: &str) {
+    let reason = thalweg_notation::hidden::escaped(reason, &[]);
+    eprintln!("thalweg: a record does not match, because the expression has no result: {reason}");
 }
 
 pub(super) fn on_the_wire(ranges: Ranges) -> impl Iterator<Item = proto::SearchRange> {

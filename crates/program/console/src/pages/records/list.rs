@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use maud::{Html, html};
 use thalweg_proto::admin::v1::TopicDescription;
-use thalweg_proto::consumer::v1::{SearchOrder, SearchRequest};
+use thalweg_proto::consumer::v1::{FoundRecord, GetRequest, SearchOrder, SearchRequest};
 use tokio::time::Instant;
 
 use super::query::{self, Ranges};
@@ -42,7 +42,15 @@ pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let found = async {
         let table = Table::of(&visit.address)?;
         let step = search(visit, &topic, &table).await?;
-        Ok(result(visit, &topic, &table, &step))
+        let newest = newest(visit, &topic).await.map(|found| [table.row(&found)]);
+        Ok(html! {
+            @if let Some(rows) = newest {
+                h2 { "Newest record of this key" }
+                (table.with_rows("newest", "Newest record", &rows))
+                h2 { "All its records" }
+            }
+            (result(visit, &topic, &table, &step))
+        })
     };
     let found = found.await;
     let problem = found.as_ref().err().cloned();
@@ -56,6 +64,21 @@ pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
         (widgets::or_problem(found))
     };
     Ok(topic::page(&topic.name, Route::Records, content).failed(problem.as_ref()))
+}
+
+/// From the key index. That stays on the brokers, so a search asks for it only where a topic is a table. A failure is left to the search.
+async fn newest(visit: &Visit, topic: &TopicDescription) -> Option<FoundRecord> {
+    let has = |name: &str, value| topic.configs.get(name).is_some_and(|it| it.contains(value));
+    let is_table = has("cleanup.policy", "compact") || has("thalweg.key.index", "true");
+    let key =
+        query::filter(visit).ok()??.key.filter(|_| is_table && visit.text("rest").is_empty())?;
+    let partition = visit.number("partition").ok()?;
+    let request = GetRequest { topic: topic.name.clone(), keys: vec![key], partition };
+    let found = visit.gateway.waiting(STEP_TIME).consumer().get(request).await.ok()?;
+    let record = found.into_inner().entries.pop()?.record?;
+    let range = reading::range(&topic.name, record.partition, record.offset..record.offset + 1);
+    let request = SearchRequest { ranges: vec![range], decode: true, ..Default::default() };
+    reading::search(visit, request).await.ok()?.records.pop()
 }
 
 async fn search(

@@ -73,7 +73,7 @@ fn diagnosis(
     let (topic, partition) = (&row.topic, row.partition);
     let count = if is_exact { 1 } else { SHOWN_COUNT };
     let show = format!(
-        "thalweg consume --partition {partition} --from {offset} --count {count} --output json {}",
+        "thalweg consume --partition {partition} --from {offset} --count {count} --decode --output json {}",
         operand(topic)
     );
     let skip = format!(

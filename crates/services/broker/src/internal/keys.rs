@@ -1,0 +1,56 @@
+//! `FindKeys` and `WriteKey`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use thalweg_proto::internal::broker::v1 as proto;
+use thalweg_routes::{Target, wire};
+use thalweg_rpc::Error;
+use thalweg_types::Offset;
+
+use super::append::acknowledged_result;
+use super::convert;
+use crate::broker::Broker;
+use crate::key_calls::{KeyWrite, Search};
+use crate::partition::Partition;
+
+const PARTITIONS_AT_ONCE: usize = 8;
+
+pub(super) async fn find(
+    broker: &Broker,
+    request: proto::FindKeysRequest,
+) -> Result<proto::FindKeysResponse, Error> {
+    let proto::FindKeysRequest { topic, topic_id, partitions, keys, with_records } = request;
+    let target = |partition| wire::decode_target(&topic, partition, &topic_id);
+    target(0)?.topic_id.into_iter().for_each(|id| broker.key_indexes.ask_for(id));
+    let search = Search::new(keys, with_records);
+    let (search, target) = (&search, &target);
+    let found = stream::iter(partitions).map(|partition| async move {
+        broker.find_keys(&hosted(broker, &target(partition)?)?, search).await
+    });
+    let found = found.buffer_unordered(PARTITIONS_AT_ONCE).try_concat().await?;
+    Ok(proto::FindKeysResponse { found })
+}
+
+pub(super) async fn write(
+    broker: &Broker,
+    request: proto::WriteKeyRequest,
+) -> Result<proto::AppendResult, Error> {
+    let append = request.append.unwrap_or_default();
+    let target = wire::decode_target(&append.topic, append.partition, &append.topic_id)?;
+    let write = KeyWrite {
+        batch: BytesMut::from(append.batch),
+        key: request.key,
+        expected: Offset(request.expected_key_offset),
+        partition_count: append.partition_count,
+    };
+    let pending = broker.write_key(&hosted(broker, &target)?, write).await?;
+    let wait = Duration::from_millis(append.timeout_ms.into());
+    Ok(acknowledged_result(broker, 0, &target.at, broker.acknowledged(pending, wait).await))
+}
+
+fn hosted(broker: &Broker, target: &Target) -> Result<Arc<Partition>, Error> {
+    convert::find(broker, target).map_err(|it| convert::unreadable(broker, &it.into(), &target.at))
+}

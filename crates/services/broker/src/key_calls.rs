@@ -1,0 +1,391 @@
+//! What a leader does with its key index: it finds the newest records of keys (K1), and writes a key if it is unchanged (K2).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use prost::Message as _;
+use thalweg_invariants::{Mutant, mutant};
+use thalweg_metadata_core::Endpoint;
+use thalweg_proto::common::v1::{Header, TimestampType};
+use thalweg_proto::consumer::v1::Record;
+use thalweg_proto::internal::broker::v1::FoundKey;
+use thalweg_record::{BatchError, Batches, DecompressLimits, records};
+use thalweg_routes::Certainty;
+use thalweg_rpc::Error;
+use thalweg_types::{Acks, ErrorCode, LeaderEpoch, Offset};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::blocking::blocking;
+use crate::broker::Broker;
+use crate::error::{AppendError, ConditionError, FetchError, RequestIdError};
+use crate::fetch::{await_change, fetch_for_itself};
+use crate::keys::{Fault, Index, KeyHash, Recent, Version, read_from};
+use crate::partition::{Checked, Condition, Partition, Pending, View};
+
+/// For an index that is being built. A gateway waits longer than this.
+const WAIT_MAX: Duration = Duration::from_secs(3);
+/// A commit is acknowledged a moment before its markers are written, so a record of an open transaction may count already.
+const TRANSACTION_WAIT_MAX: Duration = Duration::from_secs(1);
+const PAUSE: Duration = Duration::from_millis(5);
+/// Bounds the memory of [`Recent`], at about 150 bytes for each.
+const RECENT_OFFSETS_MAX: i64 = 200_000;
+/// Of the records of several keys.
+const FOUND_BYTES_MAX: usize = 8 << 20;
+/// A larger batch is searched on a blocking thread.
+const INLINE_BYTES_MAX: usize = 16 << 10;
+
+/// One call's look-up, in any number of partitions.
+pub(crate) struct Search {
+    keys: Arc<[Bytes]>,
+    with_records: bool,
+    began: Instant,
+    found_bytes: AtomicUsize,
+}
+
+pub(crate) struct KeyWrite {
+    pub(crate) batch: BytesMut,
+    pub(crate) key: Bytes,
+    pub(crate) expected: Offset,
+    /// As in [`Condition::Request`].
+    pub(crate) partition_count: Option<u32>,
+}
+
+/// The keys of a search, as they were at one moment.
+struct Look {
+    index: Arc<Index>,
+    view: View,
+    doubted_to: Offset,
+    keys: Vec<KeyState>,
+}
+
+struct KeyState {
+    committed: Option<Version>,
+    /// A newer record that is not aborted, and the offset that will decide it.
+    pending: Option<(Version, Offset)>,
+}
+
+impl Search {
+    pub(crate) fn new(keys: Vec<Bytes>, with_records: bool) -> Self {
+        Self {
+            keys: keys.into(),
+            with_records,
+            began: Instant::now(),
+            found_bytes: AtomicUsize::new(0),
+        }
+    }
+}
+
+impl Broker {
+    pub(crate) async fn find_keys(
+        &self,
+        partition: &Arc<Partition>,
+        search: &Search,
+    ) -> Result<Vec<FoundKey>, Error> {
+        let mut look = self.look(partition, search).await?;
+        // A record that only the leader has may have been acknowledged too, with acks=1. Later ones do not concern this call.
+        let first_end = look.view.offsets.log_end();
+        let awaited_until = |key: &KeyState| {
+            let (_, decided_by) =
+                key.pending.filter(|(it, _)| search.with_records && it.offset < first_end)?;
+            Some(
+                search.began
+                    + if decided_by == Offset::MAX { TRANSACTION_WAIT_MAX } else { WAIT_MAX },
+            )
+        };
+        while let Some(until) =
+            look.keys.iter().filter_map(awaited_until).max().filter(|it| *it > Instant::now())
+        {
+            let mut change = read_from(partition, look.view.offsets.high_watermark(), 0);
+            change.bounds.max_wait = until - Instant::now();
+            await_change(&change, Offset::MAX).await;
+            look = self.look(partition, search).await?;
+        }
+        self.load(partition, search, &look).await
+    }
+
+    /// The decision and the append are one step under the partition's lock. The store is read before that, because it may wait for the disk.
+    pub(crate) async fn write_key(
+        &self,
+        partition: &Arc<Partition>,
+        write: KeyWrite,
+    ) -> Result<Pending, Error> {
+        let KeyWrite { batch, key, expected, partition_count } = write;
+        let search = Search::new(vec![key], false);
+        let look = self.look(partition, &search).await?;
+        let found = self.load(partition, &search, &look).await?;
+        let committed = found
+            .first()
+            .filter(|it| !it.is_tombstone)
+            .map_or(Offset::NONE, |it| Offset(it.offset));
+        let appending = async {
+            self.check_author(partition, Acks::All, None)?;
+            let _turn = self.check_schemas(partition, &batch).await?;
+            let bytes = batch.len();
+            let Checked { batch, produced, timeline, .. } = self.check_batch(partition, batch)?;
+            let _permit = self.admission.enter().await?;
+            let mut recent = look.index.recent.lock().await;
+            let admit = || {
+                if let Some(count) = partition_count {
+                    let id = produced.header.request_id().ok_or(RequestIdError::Missing)?;
+                    self.admit_request(partition, id, count, None)?;
+                    // The winner's repeat is a duplicate.
+                    if partition.has_already(&produced.header, look.view.epoch) {
+                        return Ok(());
+                    }
+                }
+                let present = look.present(partition, &mut recent, &search.keys[0], committed)?;
+                if present == expected {
+                    Ok(())
+                } else {
+                    Err(ConditionError::Key { expected, present }.into())
+                }
+            };
+            let condition = Condition::of_call(None, partition_count);
+            let appended = partition.append_admitted(
+                batch,
+                &produced,
+                Acks::All,
+                condition.as_ref(),
+                timeline,
+                admit,
+            );
+            self.metrics.count_append(partition, appended.as_ref(), bytes);
+            appended
+        };
+        appending.await.map_err(|error| {
+            let key_offset = match error {
+                AppendError::Condition(ConditionError::Key { present, .. }) => Some(present.0),
+                _ => None,
+            };
+            Error {
+                key_offset,
+                ..self.not_produced(&error.into(), &partition.name(), Endpoint::INTERNAL)
+            }
+        })
+    }
+
+    /// Waits until the index is near enough to the log's end.
+    async fn look(&self, partition: &Arc<Partition>, search: &Search) -> Result<Look, Error> {
+        let (name, until) = (partition.name(), search.began + WAIT_MAX);
+        if partition.rules().key_index == Some(false) {
+            let message = format!(
+                "topic {} has no key index, because its config thalweg.key.index is false",
+                name.topic
+            );
+            return Err(Error::new(ErrorCode::PolicyViolation, message).not_applied());
+        }
+        let not_ready = |state: &str| {
+            let message = format!("the key index of {name} on broker {} {state}", self.node_id);
+            Error::new(ErrorCode::OffsetNotAvailable, message).not_applied()
+        };
+        loop {
+            let index = timeout_at(until, self.key_indexes.of(partition)).await;
+            let index = index.map_err(|_| not_ready("is being opened"))?;
+            let index = index.map_err(|why| not_ready(&format!("cannot be kept: {why}")))?;
+            // The view comes second, so that it is no older than what the index has.
+            let mut recent = Arc::clone(&index.recent).lock_owned().await;
+            let progress = *index.progress.borrow();
+            let view = partition
+                .view(LeaderEpoch::NONE)
+                .map_err(|it| self.not_found(partition, &it.into()))?;
+            if view.certainty != Certainty::Sure {
+                let message =
+                    format!("the leader of {name} cannot tell yet which records are committed");
+                return Err(Error::new(ErrorCode::ReplicaNotAvailable, message).not_applied());
+            }
+            let (from, end) = (progress.offset.max(view.start), view.offsets.log_end());
+            let is_near = from >= view.local_from && end.records_since(from) <= RECENT_OFFSETS_MAX;
+            if index.check(progress).is_ok() && is_near {
+                recent.enter(view.epoch);
+                recent.begin_at(from);
+                let (index, keys) = (Arc::clone(&index), Arc::clone(&search.keys));
+                let doubted_to = progress.doubted_to(view.erased_to);
+                let looking = move || {
+                    if !mutant!(Mutant::M141) && !recent.read_to(&index, end, true) {
+                        return None;
+                    }
+                    let hashes: Vec<_> = keys.iter().map(|key| index.hash(key)).collect();
+                    let mut keys: Vec<_> =
+                        hashes.iter().map(|it| KeyState::of(&recent, *it, &view)).collect();
+                    drop(recent);
+                    keys.iter_mut()
+                        .zip(hashes)
+                        .try_for_each(|(key, hash)| key.complete(&index, hash, &view))
+                        .ok()?;
+                    // A keyspace that has been deleted meanwhile finds nothing.
+                    index.check(progress).ok()?;
+                    Some(Look { index, view, doubted_to, keys })
+                };
+                if let Some(look) = blocking(looking).await {
+                    return Ok(look);
+                }
+            } else {
+                drop(recent);
+            }
+            if Instant::now() >= until {
+                return Err(not_ready(&match &*index.obstacle.lock() {
+                    Some(why) => format!("is stuck at offset {from}: {why}"),
+                    None if from >= view.offsets.last_stable_offset() => {
+                        format!("is held back at offset {from} by an open transaction")
+                    }
+                    None => format!("is being built, and is at offset {from} of {end}"),
+                }));
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Reads the records that are asked for or in doubt. A key whose record is not in the log has been deleted.
+    async fn load(
+        &self,
+        partition: &Arc<Partition>,
+        search: &Search,
+        look: &Look,
+    ) -> Result<Vec<FoundKey>, Error> {
+        let found = (0..).zip(&look.keys).filter_map(|(index, key)| {
+            let Version { offset, timestamp, is_tombstone } = key.committed?;
+            let partition = partition.id().partition.0;
+            Some(FoundKey {
+                index,
+                partition,
+                offset: offset.0,
+                timestamp_ms: timestamp.0,
+                is_tombstone,
+                record: None,
+            })
+        });
+        let is_read = |it: &FoundKey| {
+            !it.is_tombstone && (search.with_records || it.offset < look.doubted_to.0)
+        };
+        let (mut unread, mut found): (Vec<_>, Vec<_>) = found.partition(is_read);
+        unread.sort_by_key(|it| it.offset);
+        let mut unread = unread.into_iter().peekable();
+        while let Some(first) = unread.peek().map(|it| Offset(it.offset)) {
+            let fetched = fetch_for_itself(&read_from(partition, first, 1)).await;
+            let batches = fetched.map_err(|it| self.not_found(partition, &it))?.batches;
+            let Some((header, batch)) = batches.first().and_then(|bytes| {
+                let (header, batch) = Batches::new(bytes).next()?.ok()?;
+                Some((header, bytes.slice_ref(batch)))
+            }) else {
+                let message = format!("offset {first} of {} is being loaded", partition.name());
+                return Err(Error::new(ErrorCode::ReplicaNotAvailable, message).not_applied());
+            };
+            let end = header.next_offset().0.max(first.0 + 1);
+            let wanted: Vec<_> =
+                std::iter::from_fn(|| unread.next_if(|it| it.offset < end)).collect();
+            let (is_large, keys) = (batch.len() > INLINE_BYTES_MAX, Arc::clone(&search.keys));
+            let picking = move || pick(&batch, wanted, &keys);
+            let picked = if is_large { blocking(picking).await } else { picking() };
+            for mut one in
+                picked.map_err(|it| Error::new(it.code(), it.to_string()).not_applied())?
+            {
+                one.record = one.record.filter(|_| search.with_records);
+                let bytes = one.encoded_len();
+                let total = search.found_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
+                if total > FOUND_BYTES_MAX && search.keys.len() > 1 {
+                    let message =
+                        "the records of these keys take more than 8 MiB; ask for fewer at once";
+                    return Err(Error::invalid_request(message));
+                }
+                found.push(one);
+            }
+        }
+        Ok(found)
+    }
+
+    fn not_found(&self, partition: &Partition, error: &FetchError) -> Error {
+        let error = self.unreadable(error, &partition.name(), Endpoint::INTERNAL);
+        match error.code {
+            // The record has expired since the look, and the next look will know.
+            ErrorCode::OffsetOutOfRange => {
+                Error::new(ErrorCode::ReplicaNotAvailable, error.message).not_applied()
+            }
+            _ => error,
+        }
+    }
+}
+
+impl Look {
+    /// The offset of the key's newest record that is not aborted, at the log's very end. Runs under the partition's lock.
+    fn present(
+        &self,
+        partition: &Partition,
+        recent: &mut Recent,
+        key: &[u8],
+        committed: Offset,
+    ) -> Result<Offset, ConditionError> {
+        let (end, epoch) = partition.log().inspect(|log| {
+            let end = log.offsets().log_end();
+            (end, log.epochs().epoch_at(end))
+        });
+        // `recent` must still have every record of the key that is newer than `committed`.
+        let pending = self.keys[0].pending.map(|(it, _)| it.offset);
+        let is_whole = recent.start <= pending.unwrap_or_else(|| self.view.offsets.log_end());
+        let is_same_log = epoch == Some(self.view.epoch) && recent.epoch() == self.view.epoch;
+        if !is_same_log || !is_whole || !recent.read_to(&self.index, end, false) {
+            return Err(ConditionError::KeyInDoubt);
+        }
+        let newest = recent.of(self.index.hash(key)).last().map(|it| it.version);
+        Ok(newest.map_or(committed, |it| if it.is_tombstone { Offset::NONE } else { it.offset }))
+    }
+}
+
+impl KeyState {
+    fn of(recent: &Recent, key: KeyHash, view: &View) -> Self {
+        let (seen, end) = (recent.of(key), view.offsets.high_watermark());
+        let newer = seen.iter().rposition(|it| it.decided_by < end).map_or(0, |place| place + 1);
+        Self {
+            committed: seen[..newer].last().map(|it| it.version),
+            pending: seen.get(newer).map(|it| (it.version, it.decided_by)),
+        }
+    }
+
+    /// Waits for the disk.
+    fn complete(&mut self, index: &Index, key: KeyHash, view: &View) -> Result<(), Fault> {
+        let committed =
+            if self.committed.is_some() { self.committed } else { index.stored(key)? };
+        self.committed = committed.filter(|it| !it.is_dead(view.start, view.erased_to));
+        Ok(())
+    }
+}
+
+/// Gives each of `wanted`, which is sorted by offset, its record. The keys are compared, so a collision of hashes finds nothing.
+fn pick(batch: &[u8], wanted: Vec<FoundKey>, keys: &[Bytes]) -> Result<Vec<FoundKey>, BatchError> {
+    let records = records(batch, &DecompressLimits::default())?;
+    let (header, mut wanted, mut picked) =
+        (*records.header(), wanted.into_iter().peekable(), Vec::new());
+    for record in &records {
+        let record = record?;
+        while let Some(one) = wanted.next_if(|it| it.offset <= record.offset.0) {
+            let key = &keys[one.index as usize];
+            if one.offset < record.offset.0 || record.key != Some(key) {
+                continue;
+            }
+            let headers = record.headers.map(|it| Header {
+                key: String::from_utf8_lossy(it.key).into_owned(),
+                value: it.value.map(Bytes::copy_from_slice),
+            });
+            let timestamp_type = match header.attributes.timestamp_type() {
+                thalweg_types::TimestampType::CreateTime => TimestampType::CreateTime,
+                thalweg_types::TimestampType::LogAppendTime => TimestampType::LogAppendTime,
+            };
+            let record = Record {
+                partition: one.partition,
+                offset: one.offset,
+                timestamp_ms: record.timestamp.0,
+                timestamp_type: timestamp_type.into(),
+                leader_epoch: header.leader_epoch.0,
+                key: Some(key.clone()),
+                value: record.value.map(Bytes::copy_from_slice),
+                headers: headers.collect(),
+            };
+            picked.push(FoundKey { record: Some(record), ..one });
+        }
+        if wanted.peek().is_none() {
+            break;
+        }
+    }
+    Ok(picked)
+}
