@@ -26,6 +26,10 @@ OPTIONS = [
 ]
 
 
+class Conflict(Exception):
+    """Somebody else has changed the key that a write expected to be unchanged."""
+
+
 class Login(grpc.AuthMetadataPlugin):
     """It reads its file for each call, because a token is replaced before it expires."""
 
@@ -65,6 +69,21 @@ def authorization() -> str:
         return "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
     token_file = os.getenv("THALWEG_TOKEN_FILE")
     return "Bearer " + Path(token_file).read_text("utf-8-sig").strip() if token_file else ""
+
+
+def repeat[Response](call: Callable[..., Response], request: object) -> Response:
+    """Makes a call again after a passing error. A write must have a request id or a token."""
+    while True:
+        try:
+            return call(request, timeout=60)
+        except grpc.RpcError as error:
+            if ("thalweg-error", "INVALID_UPDATE_VERSION") in (error.trailing_metadata() or ()):
+                raise Conflict from error
+            # An error of the connection has no such metadata.
+            if ("thalweg-retriable", "false") in (error.trailing_metadata() or ()):
+                sys.exit(error.details())
+            print("repeating:", error.details(), file=sys.stderr)
+            time.sleep(0.5)
 
 
 def connect(address: str, work: Callable[[grpc.Channel, SimpleQueue], None]) -> None:

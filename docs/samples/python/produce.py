@@ -7,11 +7,9 @@ A line with only a key is a tombstone. Lines that arrive together share a reques
 
 import os
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
-import grpc
-from connection import arguments, open_channel
+from connection import arguments, open_channel, repeat
 from thalweg.producer.v1 import producer_pb2 as p, producer_pb2_grpc
 
 address, topic = arguments("ADDRESS", "TOPIC")
@@ -24,18 +22,6 @@ def batches() -> Iterator[list[bytes]]:
         *lines, rest = (rest + chunk).split(b"\n")
         yield lines
     yield [rest]
-
-
-def repeat[Response](call: Callable[..., Response], request: object) -> Response:
-    while True:
-        try:
-            return call(request, timeout=60)
-        except grpc.RpcError as error:
-            # An error of the connection has no such metadata.
-            if ("thalweg-retriable", "false") in (error.trailing_metadata() or ()):
-                sys.exit(error.details())
-            print("repeating:", error.details(), file=sys.stderr)
-            time.sleep(0.5)
 
 
 def to_record(line: bytes) -> p.Record:

@@ -57,7 +57,9 @@ pub enum ConditionError {
     End { expected: Offset, end: Offset },
     #[error("the key has changed: its offset is {present}, not {expected} (-1: it has no value)")]
     Key { expected: Offset, present: Offset },
-    #[error("the partition changed while the key was looked up")]
+    #[error(
+        "the key has a newer record that is not committed yet, such as one of an open transaction"
+    )]
     KeyInDoubt,
     #[error("the log end offset matches, but another writer made the last append")]
     Chain,

@@ -29,6 +29,7 @@ const WAIT_MAX: Duration = Duration::from_secs(3);
 /// A commit is acknowledged a moment before its markers are written, so a record of an open transaction may count already.
 const TRANSACTION_WAIT_MAX: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(5);
+const DOUBT_PAUSE: Duration = Duration::from_millis(50);
 /// Bounds the memory of [`Recent`], at about 150 bytes for each.
 const RECENT_OFFSETS_MAX: i64 = 200_000;
 /// Of the records of several keys.
@@ -45,7 +46,7 @@ pub(crate) struct Search {
 }
 
 pub(crate) struct KeyWrite {
-    pub(crate) batch: BytesMut,
+    pub(crate) batch: Bytes,
     pub(crate) key: Bytes,
     pub(crate) expected: Offset,
     /// As in [`Condition::Request`].
@@ -97,73 +98,76 @@ impl Broker {
         while let Some(until) =
             look.keys.iter().filter_map(awaited_until).max().filter(|it| *it > Instant::now())
         {
-            let mut change = read_from(partition, look.view.offsets.high_watermark(), 0);
-            change.bounds.max_wait = until - Instant::now();
-            await_change(&change, Offset::MAX).await;
+            await_commit(partition, &look.view, until).await;
             look = self.look(partition, search).await?;
         }
         self.load(partition, search, &look).await
     }
 
-    /// The decision and the append are one step under the partition's lock. The store is read before that, because it may wait for the disk.
+    /// Only a committed record is a conflict. Any other may yet be lost or aborted, and a slow first attempt could then succeed after its
+    /// repeat was refused. So the write waits for such a record.
     pub(crate) async fn write_key(
         &self,
         partition: &Arc<Partition>,
-        write: KeyWrite,
+        write: &KeyWrite,
     ) -> Result<Pending, Error> {
-        let KeyWrite { batch, key, expected, partition_count } = write;
-        let search = Search::new(vec![key], false);
-        let look = self.look(partition, &search).await?;
-        let found = self.load(partition, &search, &look).await?;
-        let committed = found
-            .first()
-            .filter(|it| !it.is_tombstone)
-            .map_or(Offset::NONE, |it| Offset(it.offset));
-        let appending = async {
-            self.check_author(partition, Acks::All, None)?;
-            let _turn = self.check_schemas(partition, &batch).await?;
-            let bytes = batch.len();
-            let Checked { batch, produced, timeline, .. } = self.check_batch(partition, batch)?;
-            let _permit = self.admission.enter().await?;
-            let mut recent = look.index.recent.lock().await;
-            let admit = || {
-                if let Some(count) = partition_count {
-                    let id = produced.header.request_id().ok_or(RequestIdError::Missing)?;
-                    self.admit_request(partition, id, count, None)?;
-                    // The winner's repeat is a duplicate.
-                    if partition.has_already(&produced.header, look.view.epoch) {
-                        return Ok(());
-                    }
-                }
-                let present = look.present(partition, &mut recent, &search.keys[0], committed)?;
-                if present == expected {
-                    Ok(())
-                } else {
-                    Err(ConditionError::Key { expected, present }.into())
-                }
-            };
-            let condition = Condition::of_call(None, partition_count);
-            let appended = partition.append_admitted(
-                batch,
-                &produced,
-                Acks::All,
-                condition.as_ref(),
-                timeline,
-                admit,
-            );
-            self.metrics.count_append(partition, appended.as_ref(), bytes);
-            appended
-        };
-        appending.await.map_err(|error| {
-            let key_offset = match error {
-                AppendError::Condition(ConditionError::Key { present, .. }) => Some(present.0),
-                _ => None,
-            };
-            Error {
-                key_offset,
-                ..self.not_produced(&error.into(), &partition.name(), Endpoint::INTERNAL)
+        let search = Search::new(vec![write.key.clone()], false);
+        loop {
+            let look = self.look(partition, &search).await?;
+            let found = self.load(partition, &search, &look).await?.pop();
+            let committed =
+                found.filter(|it| !it.is_tombstone).map_or(Offset::NONE, |it| Offset(it.offset));
+            let appended = self.append_if_unchanged(partition, write, &look, committed).await;
+            let is_in_doubt =
+                matches!(appended, Err(AppendError::Condition(ConditionError::KeyInDoubt)));
+            if is_in_doubt && search.began.elapsed() < WAIT_MAX {
+                await_commit(partition, &look.view, Instant::now() + DOUBT_PAUSE).await;
+                continue;
             }
-        })
+            self.metrics.count_append(partition, appended.as_ref(), write.batch.len());
+            return appended.map_err(|error| {
+                let is_conflict =
+                    matches!(error, AppendError::Condition(ConditionError::Key { .. }));
+                let error = self.not_produced(&error.into(), &partition.name(), Endpoint::INTERNAL);
+                Error { key_offset: is_conflict.then_some(committed.0), ..error }
+            });
+        }
+    }
+
+    /// The decision and the append are one step under the partition's lock. The store was read before, because it may wait for the disk.
+    async fn append_if_unchanged(
+        &self,
+        partition: &Partition,
+        write: &KeyWrite,
+        look: &Look,
+        committed: Offset,
+    ) -> Result<Pending, AppendError> {
+        let &KeyWrite { expected, partition_count, .. } = write;
+        self.check_author(partition, Acks::All, None)?;
+        let _turn = self.check_schemas(partition, &write.batch).await?;
+        let Checked { batch, produced, timeline, .. } =
+            self.check_batch(partition, BytesMut::from(&write.batch[..]))?;
+        let _permit = self.admission.enter().await?;
+        let mut recent = look.index.recent.lock().await;
+        let admit = || {
+            if let Some(count) = partition_count {
+                let id = produced.header.request_id().ok_or(RequestIdError::Missing)?;
+                self.admit_request(partition, id, count, None)?;
+                // The winner's repeat is a duplicate.
+                if partition.has_already(&produced.header, look.view.epoch) {
+                    return Ok(());
+                }
+            }
+            if committed != expected {
+                return Err(ConditionError::Key { expected, present: committed }.into());
+            }
+            match look.is_still_true(partition, &mut recent, &write.key) {
+                true => Ok(()),
+                false => Err(ConditionError::KeyInDoubt.into()),
+            }
+        };
+        let condition = Condition::of_call(None, partition_count);
+        partition.append_admitted(batch, &produced, Acks::All, condition.as_ref(), timeline, admit)
     }
 
     /// Waits until the index is near enough to the log's end.
@@ -308,27 +312,18 @@ impl Broker {
 }
 
 impl Look {
-    /// The offset of the key's newest record that is not aborted, at the log's very end. Runs under the partition's lock.
-    fn present(
-        &self,
-        partition: &Partition,
-        recent: &mut Recent,
-        key: &[u8],
-        committed: Offset,
-    ) -> Result<Offset, ConditionError> {
+    /// Whether the log, to its very end, has no newer record of the key, except aborted ones. Runs under the partition's lock.
+    fn is_still_true(&self, partition: &Partition, recent: &mut Recent, key: &[u8]) -> bool {
         let (end, epoch) = partition.log().inspect(|log| {
             let end = log.offsets().log_end();
             (end, log.epochs().epoch_at(end))
         });
-        // `recent` must still have every record of the key that is newer than `committed`.
-        let pending = self.keys[0].pending.map(|(it, _)| it.offset);
-        let is_whole = recent.start <= pending.unwrap_or_else(|| self.view.offsets.log_end());
-        let is_same_log = epoch == Some(self.view.epoch) && recent.epoch() == self.view.epoch;
-        if !is_same_log || !is_whole || !recent.read_to(&self.index, end, false) {
-            return Err(ConditionError::KeyInDoubt);
-        }
-        let newest = recent.of(self.index.hash(key)).last().map(|it| it.version);
-        Ok(newest.map_or(committed, |it| if it.is_tombstone { Offset::NONE } else { it.offset }))
+        let (seen_to, key) = (self.view.offsets.log_end(), self.index.hash(key));
+        self.keys.iter().all(|it| it.pending.is_none())
+            && (epoch, recent.epoch()) == (Some(self.view.epoch), self.view.epoch)
+            && recent.start <= seen_to
+            && recent.read_to(&self.index, end, false)
+            && recent.of(key).last().is_none_or(|it| it.version.offset < seen_to)
     }
 }
 
@@ -349,6 +344,13 @@ impl KeyState {
         self.committed = committed.filter(|it| !it.is_dead(view.start, view.erased_to));
         Ok(())
     }
+}
+
+/// Returns when more is committed than in `view`, or at `until`.
+async fn await_commit(partition: &Arc<Partition>, view: &View, until: Instant) {
+    let mut change = read_from(partition, view.offsets.high_watermark(), 0);
+    change.bounds.max_wait = until.saturating_duration_since(Instant::now());
+    await_change(&change, Offset::MAX).await;
 }
 
 /// Gives each of `wanted`, which is sorted by offset, its record. The keys are compared, so a collision of hashes finds nothing.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_routes::{Target, wire};
@@ -41,12 +40,12 @@ pub(super) async fn write(
     let append = request.append.unwrap_or_default();
     let target = wire::decode_target(&append.topic, append.partition, &append.topic_id)?;
     let write = KeyWrite {
-        batch: BytesMut::from(append.batch),
+        batch: append.batch,
         key: request.key,
         expected: Offset(request.expected_key_offset),
         partition_count: append.partition_count,
     };
-    let pending = broker.write_key(&hosted(broker, &target)?, write).await?;
+    let pending = broker.write_key(&hosted(broker, &target)?, &write).await?;
     let wait = Duration::from_millis(append.timeout_ms.into());
     Ok(acknowledged_result(broker, 0, &target.at, broker.acknowledged(pending, wait).await))
 }

@@ -26,6 +26,7 @@ mod grpc_streams;
 mod hostile;
 mod http_api;
 mod installation;
+mod keys;
 mod likeness;
 mod mirror;
 mod offsets_topic;

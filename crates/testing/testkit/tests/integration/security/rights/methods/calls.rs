@@ -169,6 +169,11 @@ fn consumers() -> Vec<Call> {
         call("Fetch", &[read], &with!(consumer::FetchRequest { partitions })),
         call("FetchStream", &[read], &stream),
         call("Search", &[read], &with!(consumer::SearchRequest { ranges })),
+        call(
+            "Get",
+            &[read],
+            &with!(consumer::GetRequest { topic: TOPIC.into(), keys: vec!["k".into()] }),
+        ),
         call("ListOffsets", &[describe], &with!(consumer::ListOffsetsRequest { queries })),
         call("CommittedOffsets", &[Describe.on_group(GROUP), describe], &committed),
         call("Commit", &[Read.on_group(GROUP), read], &commit(GROUP, TOPIC)),
