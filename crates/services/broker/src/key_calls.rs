@@ -231,7 +231,7 @@ impl Broker {
             if Instant::now() >= until {
                 return Err(not_ready(&match &*index.obstacle.lock() {
                     Some(why) => format!("is stuck at offset {from}: {why}"),
-                    None if from >= view.offsets.last_stable_offset() => {
+                    None if from >= view.offsets.last_stable() => {
                         format!("is held back at offset {from} by an open transaction")
                     }
                     None => format!("is being built, and is at offset {from} of {end}"),
@@ -365,7 +365,7 @@ fn pick(batch: &[u8], wanted: Vec<FoundKey>, keys: &[Bytes]) -> Result<Vec<Found
             if one.offset < record.offset.0 || record.key != Some(key) {
                 continue;
             }
-            let headers = record.headers.map(|it| Header {
+            let headers = record.headers.clone().map(|it| Header {
                 key: String::from_utf8_lossy(it.key).into_owned(),
                 value: it.value.map(Bytes::copy_from_slice),
             });

@@ -28,6 +28,7 @@ var (
 	callers     = flag.Int("callers", 1, "concurrent writers, which share one client")
 	callRecords = flag.Int("call-records", 1, "records that a call writes; 0 reads the whole topic, again and again")
 	requestIDs  = flag.Bool("request-ids", false, "give each gRPC write a request id, or each message of NATS an id")
+	keyCall     = flag.String("keys", "", "get or swap: look keys up, or write them if they are unchanged")
 	seconds     = flag.Float64("seconds", 4, "start no call after this time")
 	recordsMax  = flag.Int64("records-max", 1_000_000, "start no call after writing so many records")
 	rate        = flag.Int("rate", 0, "start so many calls a second, whether or not earlier ones have ended, and read their records live")
@@ -62,24 +63,29 @@ func main() {
 		"fetch-stream": {reader: fetchBacklog},
 	}[*api]
 	expect(isKnown, "unknown -api")
+	if *keyCall != "" {
+		measureKeys()
+		return
+	}
 	if *rate > 0 {
 		measureLatency(client.writer, client.follow)
 		return
 	}
 	if *callRecords == 0 {
-		measure(1, client.reader())
+		read := client.reader()
+		measure(1, func(int) int { return read() })
 		return
 	}
 	write, values := client.writer(), slices.Repeat([][]byte{value}, *callRecords)
 	// This opens the connections to all leaders before the clock starts.
 	write(slices.Repeat([][]byte{value}, 8**partitions))
-	measure(*callers, func() int {
+	measure(*callers, func(int) int {
 		write(values)
 		return *callRecords
 	})
 }
 
-func measure(callerCount int, call func() int) {
+func measure(callerCount int, call func(caller int) int) {
 	var records atomic.Int64
 	var running sync.WaitGroup
 	latencies := make([][]time.Duration, callerCount)
@@ -88,7 +94,7 @@ func measure(callerCount int, call func() int) {
 		running.Go(func() {
 			at := time.Since(started)
 			for at.Seconds() < *seconds && (*callRecords == 0 || records.Load() < *recordsMax) {
-				records.Add(int64(call()))
+				records.Add(int64(call(caller)))
 				latency := time.Since(started) - at
 				latencies[caller] = append(latencies[caller], latency)
 				at += latency

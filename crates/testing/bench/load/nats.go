@@ -14,7 +14,8 @@ import (
 // The topic is one stream of three replicas, which this creates. Its limit bounds the disk space.
 func natsWriter() writer {
 	client := must(jetstream.New(must(nats.Connect(*address)), jetstream.WithPublishAsyncMaxPending(*callers**callRecords+1_000)))
-	awaitStream(client, jetstream.StreamConfig{Name: *topic, Replicas: 3, Storage: jetstream.FileStorage, MaxBytes: 500 << 20})
+	config := jetstream.StreamConfig{Name: *topic, Replicas: 3, Storage: jetstream.FileStorage, MaxBytes: 500 << 20}
+	awaitStream(func() (jetstream.Stream, error) { return client.CreateOrUpdateStream(context.Background(), config) })
 	return func(values [][]byte) {
 		acknowledgements := make([]jetstream.PubAckFuture, 0, len(values))
 		for _, value := range values {
@@ -35,9 +36,9 @@ func natsWriter() writer {
 }
 
 // A new cluster must first elect its leaders. With a replica that lags, it would do less work.
-func awaitStream(client jetstream.JetStream, config jetstream.StreamConfig) {
+func awaitStream(create func() (jetstream.Stream, error)) {
 	for started := time.Now(); ; time.Sleep(200 * time.Millisecond) {
-		stream, err := client.CreateOrUpdateStream(context.Background(), config)
+		stream, err := create()
 		if err == nil {
 			if cluster := stream.CachedInfo().Cluster; len(cluster.Replicas) == 2 && cluster.Replicas[0].Current && cluster.Replicas[1].Current {
 				return

@@ -133,7 +133,7 @@ impl Index {
         let mut call = read_from(&self.partition, before.offset.max(view.start), STEP_BYTES);
         (call.replicas.followers_too, call.bounds.isolation) =
             (true, IsolationLevel::ReadCommitted);
-        if before.offset >= view.offsets.last_stable_offset() && !self.is_sweep_due(before, &view) {
+        if before.offset >= view.offsets.last_stable() && !self.is_sweep_due(before, &view) {
             call.bounds.max_wait = IDLE_TIME_MAX;
             await_change(&call, Offset::MAX).await;
             return Ok(GATHER_TIME);
@@ -148,8 +148,7 @@ impl Index {
         if let Ok(mut recent) = self.recent.try_lock() {
             recent.begin_at(after.offset);
         }
-        let is_behind =
-            before.offset < after.offset && after.offset < view.offsets.last_stable_offset();
+        let is_behind = before.offset < after.offset && after.offset < view.offsets.last_stable();
         Ok(if is_behind { Duration::ZERO } else { GATHER_TIME })
     }
 

@@ -187,7 +187,7 @@ fn warm_up_kafka(
     pass_seconds: f64,
 ) -> Result<(), Error> {
     let mut loads = Vec::new();
-    for row in rows.iter().map(|row| row.on_kafka()) {
+    for row in rows.iter().map(|row| row.on_kafka()).filter(|row| column.takes(*row)) {
         if !loads.contains(&row) {
             loads.push(row);
         }

@@ -11,6 +11,7 @@ use crate::error::Error;
 use crate::system::{Cluster, Process, Site, System};
 
 const BACKLOG: &str = "backlog";
+const TABLE: &str = "table";
 const BACKLOG_RECORDS: u64 = 500_000;
 const BACKLOG_SECONDS_MAX: f64 = 60.0;
 
@@ -41,6 +42,7 @@ pub(super) struct Column<'a> {
     site: &'a Site,
     client: &'a std::path::Path,
     has_backlog: bool,
+    has_table: bool,
     /// Writes go to one topic until it is too large. It does not exist while it has no count of records.
     topic_number: u32,
     topic_records: Option<f64>,
@@ -63,6 +65,7 @@ impl<'a> Column<'a> {
             site,
             client,
             has_backlog: false,
+            has_table: false,
             topic_number: 0,
             topic_records: None,
             topic_partitions: PARTITIONS,
@@ -76,6 +79,9 @@ impl<'a> Column<'a> {
     pub(super) fn takes(&self, Row(path, load): Row) -> bool {
         if self.is_nats {
             return path != Path::GrpcTls && load != Load::Backlog && !load.is_live();
+        }
+        if let Load::Keys(..) = load {
+            return self.is_ours;
         }
         !self.is_flushing || load != Load::Backlog
     }
@@ -99,6 +105,12 @@ impl<'a> Column<'a> {
         let cluster = &mut clusters[self.cluster];
         if self.is_nats {
             return Ok(self.measure(cluster, row, &self.topic(), seconds)?.1);
+        }
+        if let Load::Keys(..) = row.1 {
+            if !std::mem::replace(&mut self.has_table, true) {
+                cluster.make_topic(TABLE, PARTITIONS, &[("cleanup.policy", "compact")])?;
+            }
+            return Ok(self.measure(cluster, row, TABLE, seconds)?.1);
         }
         if matches!(row, Row(_, Load::Backlog)) {
             if !self.has_backlog {

@@ -27,6 +27,8 @@ pub(super) enum Load {
     RequestIds,
     Bulk,
     Backlog,
+    /// Look-ups or conditional writes, which Kafka lacks: a name, and arguments for the client.
+    Keys(&'static str, &'static [&'static str]),
     /// Writes at a fixed rate, with live consumers.
     Live(&'static Live),
 }
@@ -83,6 +85,13 @@ const DEFAULT: [Row; 16] = [
     Row(Path::GrpcStream, Load::Backlog),
 ];
 
+const KEYS: [Load; 4] = [
+    Load::Keys("one caller looks up keys", &["-keys=get"]),
+    Load::Keys("256 callers look up keys", &["-keys=get", "-callers=256"]),
+    Load::Keys("one caller changes keys", &["-keys=swap"]),
+    Load::Keys("256 callers change keys", &["-keys=swap", "-callers=256"]),
+];
+
 /// Texts choose among all loads on all paths.
 pub(super) fn select(texts: &[String]) -> Result<Vec<Row>, Error> {
     if texts.is_empty() {
@@ -95,6 +104,7 @@ pub(super) fn select(texts: &[String]) -> Result<Vec<Row>, Error> {
     rows.insert(2 * paths.len(), Row(Path::Grpc, Load::RequestIds));
     let last = rows.len() - 1;
     rows.splice(last..last, [Path::Read, Path::FetchStream].map(|path| Row(path, Load::Backlog)));
+    rows.splice(last..last, KEYS.map(|load| Row(Path::Grpc, load)));
     crate::compare::select(rows, texts)
 }
 
@@ -121,6 +131,7 @@ impl Load {
             Self::RequestIds => &["-callers=256", "-call-records=1", "-request-ids"],
             Self::Bulk => &["-callers=8", "-call-records=500"],
             Self::Backlog => &["-call-records=0"],
+            Self::Keys(_, arguments) => arguments,
             Self::Live(live) => live.arguments,
         }
     }
@@ -153,6 +164,7 @@ impl fmt::Display for Row {
             Load::RequestIds => "request ids",
             Load::Bulk => "500 records a call",
             Load::Backlog => "backlog",
+            Load::Keys(name, _) => name,
             Load::Live(live) => live.name,
         };
         write!(f, "{path}, {load}")

@@ -1,0 +1,111 @@
+// Look-ups and conditional writes, by gRPC and in a key-value bucket of NATS.
+
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"math/rand/v2"
+	"strconv"
+	"sync"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+const (
+	keyCount = 10_000
+	absent   = -1
+
+	getTopic, getKeys, getEntries = 1, 2, 1 // GetRequest and GetResponse
+	entryRecord, entryOffset      = 1, 2    // KeyEntry
+	produceExpectedKey            = 14      // ProduceRequest
+	producedOffset                = 2       // ProducedPartition
+)
+
+// A table checks the values that it gets, and fails at a conflict. Versions are offsets or revisions.
+type table struct {
+	get  func(key string) (version int64)
+	swap func(key string, expected int64) (version int64)
+}
+
+// Readers ask for any key. Each writer has a key of its own, so none loses.
+func measureKeys() {
+	open := grpcTable
+	if *api == "nats" {
+		open = natsTable
+	}
+	keys, name := open(), func(number int) string { return "key-" + strconv.Itoa(number) }
+	if keys.get(name(0)) == absent {
+		var filling sync.WaitGroup
+		for first := range 100 {
+			filling.Go(func() {
+				for number := first; number < keyCount; number += 100 {
+					keys.swap(name(number), absent)
+				}
+			})
+		}
+		filling.Wait()
+	}
+	versions := make([]int64, *callers)
+	for caller := range versions {
+		versions[caller] = keys.get(name(caller))
+	}
+	measure(*callers, func(caller int) int {
+		if *keyCall == "get" {
+			expect(keys.get(name(rand.IntN(keyCount))) != absent, "a key is missing")
+		} else {
+			versions[caller] = keys.swap(name(caller), versions[caller])
+		}
+		return 1
+	})
+}
+
+func grpcTable() table {
+	get, produce := unary(consumer+"Get"), unary(producer+"Produce")
+	return table{
+		get: func(key string) int64 {
+			entry := get(message{}.with(getTopic, []byte(*topic)).with(getKeys, []byte(key))).field(getEntries)
+			record := entry.field(entryRecord)
+			if record == nil {
+				return absent
+			}
+			expect(bytes.Equal(record.field(recordValue), value), "a key has the wrong value")
+			return entry.field(entryOffset).integer()
+		},
+		swap: func(key string, expected int64) int64 {
+			records := message{}.with(element, message{}.with(newKey, []byte(key)).with(newValue, value))
+			request := message{}.with(produceTopic, []byte(*topic)).with(produceRecords, records)
+			response := produce(request.withInt(produceExpectedKey, expected))
+			return response.field(producedPartitions).field(producedOffset).integer()
+		},
+	}
+}
+
+// With its defaults, any replica answers a look-up, also one that lags.
+func natsTable() table {
+	client, background := must(jetstream.New(must(nats.Connect(*address)))), context.Background()
+	config := jetstream.KeyValueConfig{Bucket: *topic, Replicas: 3, Storage: jetstream.FileStorage}
+	var bucket jetstream.KeyValue
+	awaitStream(func() (stream jetstream.Stream, err error) {
+		if bucket, err = client.CreateOrUpdateKeyValue(background, config); err != nil {
+			return nil, err
+		}
+		return client.Stream(background, "KV_"+*topic)
+	})
+	return table{
+		get: func(key string) int64 {
+			entry, err := bucket.Get(background, key)
+			if errors.Is(err, jetstream.ErrKeyNotFound) {
+				return absent
+			}
+			check(err)
+			expect(bytes.Equal(entry.Value(), value), "a key has the wrong value")
+			return int64(entry.Revision())
+		},
+		swap: func(key string, expected int64) int64 {
+			return int64(must(bucket.Update(background, key, value, uint64(max(expected, 0)))))
+		},
+	}
+}
