@@ -111,6 +111,7 @@ pub struct RoutedBrokers {
     reads: Reads,
     /// When the replicas of a topic were last told to keep its key index.
     reminded: Mutex<HashMap<TopicId, Instant>>,
+    crowds: keys::Crowds,
     gathered: Option<FetchMemory>,
     rack: Option<String>,
 }
@@ -132,8 +133,17 @@ impl RoutedBrokers {
         let reads = Reads::new(feed.clone(), nodes, options.leader_wait_max);
         let (markers, gathered) =
             (Markers::default(), options.gathered_bytes_max.map(FetchMemory::new));
-        let reminded = Mutex::default();
-        Self { feed, appends, markers, reads, reminded, gathered, rack: options.rack.clone() }
+        let (reminded, crowds) = Default::default();
+        Self {
+            feed,
+            appends,
+            markers,
+            reads,
+            reminded,
+            crowds,
+            gathered,
+            rack: options.rack.clone(),
+        }
     }
 
     /// Like [`BrokerPort::produce`]. With a topic id, it never appends to another topic of the same name.

@@ -39,10 +39,12 @@ const INLINE_BYTES_MAX: usize = 16 << 10;
 
 /// One call's look-up, in any number of partitions.
 pub(crate) struct Search {
-    keys: Arc<[Bytes]>,
-    with_records: bool,
-    began: Instant,
-    found_bytes: AtomicUsize,
+    pub(crate) keys: Arc<[Bytes]>,
+    pub(crate) with_records: bool,
+    /// The keys are of several callers. One that would delay or fail the others is left out.
+    pub(crate) is_shared: bool,
+    pub(crate) began: Instant,
+    pub(crate) found_bytes: AtomicUsize,
 }
 
 pub(crate) struct KeyWrite {
@@ -68,13 +70,10 @@ struct KeyState {
 }
 
 impl Search {
-    pub(crate) fn new(keys: Vec<Bytes>, with_records: bool) -> Self {
-        Self {
-            keys: keys.into(),
-            with_records,
-            began: Instant::now(),
-            found_bytes: AtomicUsize::new(0),
-        }
+    /// For offsets only.
+    pub(crate) fn of(keys: Vec<Bytes>) -> Self {
+        let (began, found_bytes) = (Instant::now(), AtomicUsize::new(0));
+        Self { keys: keys.into(), with_records: false, is_shared: false, began, found_bytes }
     }
 }
 
@@ -95,6 +94,14 @@ impl Broker {
                     + if decided_by == Offset::MAX { TRANSACTION_WAIT_MAX } else { WAIT_MAX },
             )
         };
+        if search.is_shared {
+            let awaited = (0..).zip(&look.keys).filter(|(_, key)| awaited_until(key).is_some());
+            let awaited: Vec<_> = awaited.map(|(index, _)| left_out(index)).collect();
+            return Ok([awaited, self.load(partition, search, &look).await?]
+                .into_iter()
+                .flatten()
+                .collect());
+        }
         while let Some(until) =
             look.keys.iter().filter_map(awaited_until).max().filter(|it| *it > Instant::now())
         {
@@ -111,7 +118,7 @@ impl Broker {
         partition: &Arc<Partition>,
         write: &KeyWrite,
     ) -> Result<Pending, Error> {
-        let search = Search::new(vec![write.key.clone()], false);
+        let search = Search::of(vec![write.key.clone()]);
         loop {
             let look = self.look(partition, &search).await?;
             let found = self.load(partition, &search, &look).await?.pop();
@@ -257,7 +264,7 @@ impl Broker {
                 offset: offset.0,
                 timestamp_ms: timestamp.0,
                 is_tombstone,
-                record: None,
+                ..Default::default()
             })
         });
         let is_read = |it: &FoundKey| {
@@ -279,6 +286,7 @@ impl Broker {
             let end = header.next_offset().0.max(first.0 + 1);
             let wanted: Vec<_> =
                 std::iter::from_fn(|| unread.next_if(|it| it.offset < end)).collect();
+            let places = Vec::from_iter(wanted.iter().map(|it| it.index)).into_iter();
             let (is_large, keys) = (batch.len() > INLINE_BYTES_MAX, Arc::clone(&search.keys));
             let picking = move || pick(&batch, wanted, &keys);
             let picked = if is_large { blocking(picking).await } else { picking() };
@@ -288,7 +296,10 @@ impl Broker {
                 one.record = one.record.filter(|_| search.with_records);
                 let bytes = one.encoded_len();
                 let total = search.found_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-                if total > FOUND_BYTES_MAX && search.keys.len() > 1 {
+                if total > FOUND_BYTES_MAX && search.is_shared {
+                    found.extend(unread.map(|it| left_out(it.index)).chain(places.map(left_out)));
+                    return Ok(found);
+                } else if total > FOUND_BYTES_MAX && search.keys.len() > 1 {
                     let message =
                         "the records of these keys take more than 8 MiB; ask for fewer at once";
                     return Err(Error::invalid_request(message));
@@ -344,6 +355,10 @@ impl KeyState {
         self.committed = committed.filter(|it| !it.is_dead(view.start, view.erased_to));
         Ok(())
     }
+}
+
+fn left_out(index: u32) -> FoundKey {
+    FoundKey { index, is_left_out: true, ..Default::default() }
 }
 
 /// Returns when more is committed than in `view`, or at `until`.

@@ -1,5 +1,7 @@
 //! Looks keys up at the leaders of a topic, and writes a key if it is unchanged.
 
+mod crowd;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -19,10 +21,13 @@ use super::reads::{ANSWER_TIME_MAX, leader};
 use crate::calls::{ProduceCall, Produced};
 use crate::target::Target;
 use crate::{errors, wire};
+pub(super) use crowd::Crowds;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// A broker may have got its first replica of a topic since it was last told to keep the index.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
+
+type Found = Vec<Vec<proto::FoundKey>>;
 
 /// Some keys of one topic.
 #[derive(Debug)]
@@ -41,10 +46,21 @@ impl RoutedBrokers {
     /// # Errors
     ///
     /// OFFSET_NOT_AVAILABLE while an index is being built.
-    pub async fn find_keys(&self, call: &KeysCall) -> Result<Vec<Vec<proto::FoundKey>>, Error> {
+    pub async fn find_keys(&self, call: &KeysCall) -> Result<Found, Error> {
+        let shared = self
+            .crowds
+            .ask(call, |all| async move { self.find_at_leaders(&all, true).await })
+            .await;
+        match shared.transpose()? {
+            Some(found) if !found.iter().flatten().any(|it| it.is_left_out) => Ok(found),
+            _ => self.find_at_leaders(call, false).await,
+        }
+    }
+
+    async fn find_at_leaders(&self, call: &KeysCall, is_shared: bool) -> Result<Found, Error> {
         let until = Instant::now() + self.reads.leader_wait_max;
         let found = loop {
-            match self.ask_leaders(call).await {
+            match self.ask_leaders(call, is_shared).await {
                 Err(error) if is_retried(&error) && Instant::now() < until => {
                     sleep(RETRY_PAUSE).await
                 }
@@ -102,7 +118,11 @@ impl RoutedBrokers {
         self.reads.until_led((&at, timeout), is_sent_again, ask).await.map_err(errors::for_clients)
     }
 
-    async fn ask_leaders(&self, call: &KeysCall) -> Result<Vec<proto::FoundKey>, Error> {
+    async fn ask_leaders(
+        &self,
+        call: &KeysCall,
+        is_shared: bool,
+    ) -> Result<Vec<proto::FoundKey>, Error> {
         let image = self.feed.image();
         let at = |partition| TopicPartition { topic: call.topic.clone(), partition };
         let first = at(PartitionIndex(0));
@@ -123,8 +143,13 @@ impl RoutedBrokers {
             let (client, one) =
                 (self.reads.nodes.reads(&image, node), at(PartitionIndex(partitions[0])));
             let (keys, with_records) = (call.keys.clone(), call.with_records);
-            let request =
-                proto::FindKeysRequest { partitions, keys, with_records, ..of_topic.clone() };
+            let request = proto::FindKeysRequest {
+                partitions,
+                keys,
+                with_records,
+                is_shared,
+                ..of_topic.clone()
+            };
             async move {
                 let mut client = client?;
                 tokio::select! {

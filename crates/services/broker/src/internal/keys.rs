@@ -21,10 +21,11 @@ pub(super) async fn find(
     broker: &Broker,
     request: proto::FindKeysRequest,
 ) -> Result<proto::FindKeysResponse, Error> {
-    let proto::FindKeysRequest { topic, topic_id, partitions, keys, with_records } = request;
+    let proto::FindKeysRequest { topic, topic_id, partitions, keys, with_records, is_shared } =
+        request;
     let target = |partition| wire::decode_target(&topic, partition, &topic_id);
     target(0)?.topic_id.into_iter().for_each(|id| broker.key_indexes.ask_for(id));
-    let search = Search::new(keys, with_records);
+    let search = Search { with_records, is_shared, ..Search::of(keys) };
     let (search, target) = (&search, &target);
     let found = stream::iter(partitions).map(|partition| async move {
         broker.find_keys(&hosted(broker, &target(partition)?)?, search).await

@@ -99,7 +99,10 @@ impl Folder {
         store: Option<Store>,
         changes: &Changes,
     ) -> fjall::Result<Option<(Store, Vec<Table>)>> {
-        let arranged = self.try_arrange(store, changes);
+        // The store's recovery asserts much about its files.
+        let arranged = thalweg_panics::contain(|| self.try_arrange(store, changes));
+        let arranged =
+            arranged.unwrap_or_else(|_| Err(io::Error::other("the store has panicked").into()));
         if arranged.is_err() {
             self.remove_stores()?;
         }
