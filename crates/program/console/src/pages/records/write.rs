@@ -47,10 +47,16 @@ async fn with_subjects(visit: &Visit) -> Result<Visit, Problem> {
         // Text can be written without the registry, so the form only warns.
         Err(_) => return Ok(Visit { address: address.with("unlisted", "yes"), ..visit.clone() }),
     };
+    let configs = topic::describe(visit).await.map(|it| it.configs).unwrap_or_default();
     for (field, part) in [("key_subject", "key"), ("value_subject", "value")] {
-        let own = format!("{topic}-{part}");
-        if visit.text(field).is_empty() && subjects.iter().any(|subject| subject.name == own) {
-            address = address.with(field, own);
+        let plain =
+            configs.get(&format!("thalweg.protobuf.{part}")).and_then(|it| it.split('#').next());
+        let own =
+            subjects.iter().map(|it| it.name.as_str()).find(|it| *it == format!("{topic}-{part}"));
+        if let Some(subject) = plain.filter(|it| !it.is_empty()).or(own)
+            && visit.text(field).is_empty()
+        {
+            address = address.with(field, subject);
         }
     }
     Ok(Visit { address, ..visit.clone() })
