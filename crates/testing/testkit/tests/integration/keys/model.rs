@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use bytes::Bytes;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
 use thalweg_proto::producer::v1::{
     EndTransactionRequest, InitProducerRequest, ProduceRequest, TransactionResult,
@@ -79,7 +78,7 @@ impl Run {
         let init =
             with!(InitProducerRequest { topics: vec![TOPIC.into()], transactional_id: "t".into() });
         let began = patiently(async || Ok(client.init_producer(init.clone()).await?)).await;
-        let mut token: Bytes = began.expect("it gets an id").into_inner().producer_token;
+        let mut token = began.expect("it gets an id").into_inner().producer_token.expect("a token");
         let mut rows = Vec::new();
         for request_number in 1..=3 {
             let (key, value) = self.change();
