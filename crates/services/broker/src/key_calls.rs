@@ -213,8 +213,9 @@ impl Broker {
                 recent.begin_at(from);
                 let (index, keys) = (Arc::clone(&index), Arc::clone(&search.keys));
                 let doubted_to = progress.doubted_to(view.erased_to);
+                let is_stale = search.with_records && mutant!(Mutant::M141);
                 let looking = move || {
-                    if !mutant!(Mutant::M141) && !recent.read_to(&index, end, true) {
+                    if !is_stale && !recent.read_to(&index, end, true) {
                         return None;
                     }
                     let hashes: Vec<_> = keys.iter().map(|key| index.hash(key)).collect();

@@ -8,15 +8,14 @@ import (
 	"errors"
 	"math/rand/v2"
 	"strconv"
-	"sync"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 )
 
 const (
-	keyCount = 10_000
 	absent   = -1
+	fillKeys = 500
 
 	getTopic, getKeys, getEntries = 1, 2, 1 // GetRequest and GetResponse
 	entryRecord, entryOffset      = 1, 2    // KeyEntry
@@ -28,6 +27,7 @@ const (
 type table struct {
 	get  func(key string) (version int64)
 	swap func(key string, expected int64) (version int64)
+	put  func(keys []string)
 }
 
 // Readers ask for any key. Each writer has a key of its own, so none loses.
@@ -37,16 +37,17 @@ func measureKeys() {
 		open = natsTable
 	}
 	keys, name := open(), func(number int) string { return "key-" + strconv.Itoa(number) }
-	if keys.get(name(0)) == absent {
-		var filling sync.WaitGroup
-		for first := range 100 {
-			filling.Go(func() {
-				for number := first; number < keyCount; number += 100 {
-					keys.swap(name(number), absent)
-				}
-			})
+	if *keyCall == "fill" || keys.get(name(0)) == absent {
+		for first := 0; first < *keyCount; first += fillKeys {
+			var names []string
+			for number := first; number < min(first+fillKeys, *keyCount); number++ {
+				names = append(names, name(number))
+			}
+			keys.put(names)
 		}
-		filling.Wait()
+	}
+	if *keyCall == "fill" {
+		return
 	}
 	versions := make([]int64, *callers)
 	for caller := range versions {
@@ -54,7 +55,7 @@ func measureKeys() {
 	}
 	measure(*callers, func(caller int) int {
 		if *keyCall == "get" {
-			expect(keys.get(name(rand.IntN(keyCount))) != absent, "a key is missing")
+			expect(keys.get(name(rand.IntN(*keyCount))) != absent, "a key is missing")
 		} else {
 			versions[caller] = keys.swap(name(caller), versions[caller])
 		}
@@ -79,6 +80,13 @@ func grpcTable() table {
 			request := message{}.with(produceTopic, []byte(*topic)).with(produceRecords, records)
 			response := produce(request.withInt(produceExpectedKey, expected))
 			return response.field(producedPartitions).field(producedOffset).integer()
+		},
+		put: func(keys []string) {
+			var records message
+			for _, key := range keys {
+				records = records.with(element, message{}.with(newKey, []byte(key)).with(newValue, value))
+			}
+			produce(message{}.with(produceTopic, []byte(*topic)).with(produceRecords, records))
 		},
 	}
 }
@@ -105,7 +113,13 @@ func natsTable() table {
 			return int64(entry.Revision())
 		},
 		swap: func(key string, expected int64) int64 {
-			return int64(must(bucket.Update(background, key, value, uint64(max(expected, 0)))))
+			return int64(must(bucket.Update(background, key, value, uint64(expected))))
+		},
+		put: func(keys []string) {
+			for _, key := range keys {
+				must(client.PublishAsync("$KV."+*topic+"."+key, value))
+			}
+			<-client.PublishAsyncComplete()
 		},
 	}
 }

@@ -118,6 +118,11 @@ def a_long_search_goes_on_by_itself(person: Visitor) -> None:
     person.run("thalweg produce long --key-separator =", b"needle=found\n" + b"hay=\n" * 30_000)
     person.open("/topic/records?topic=long&key=needle")
     person.sees("Searched 30,001 of 30,001 offsets", "found")
+    person.run("thalweg config set topic long thalweg.key.index=true && thalweg consume long --latest --with-key needle")
+    person.submit("Show", {"Key": "needle"})
+    expect(person.page.locator("#newest")).to_contain_text("found")
+    person.check()
+    person.run("thalweg config set topic long thalweg.key.index=auto")
     person.submit("Show", {"Key": "hay"})
     assert len(person.listed()) == 50
     person.follow("Older →")

@@ -2,6 +2,7 @@
 
 mod counters;
 mod features;
+mod meetings;
 mod model;
 
 use std::collections::BTreeMap;

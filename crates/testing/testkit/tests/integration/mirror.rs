@@ -151,3 +151,20 @@ fn assert_refused(cluster: &impl Operator, line: &str, parts: &[&str]) {
     assert!(matches!(finished.status.code(), Some(1 | 2)), "{line}: {}: {text}", finished.status);
     assert_says(&text, parts);
 }
+
+#[test]
+fn a_mirror_topic_is_a_table_too() {
+    let Some((source, here)) = Target::with_source("mirror::table") else { return };
+    let write = |lines: &str| {
+        let mut command = source.command_of("produce stock --create-topic --partition 0 -K =");
+        finish(&mut command, lines.as_bytes()).expect_success();
+    };
+    write("apple=1\npear=2\n");
+    let _copier = here.copier();
+    wait_copied(&here, "stock", 2);
+    assert_eq!(here.ok("consume stock --latest --with-key apple"), "1\n");
+    write("apple=3\n");
+    wait_copied(&here, "stock", 3);
+    assert_eq!(here.ok("consume stock --latest --with-key apple"), "3\n");
+    assert_eq!(here.ok("consume stock --latest"), "2\n3\n");
+}

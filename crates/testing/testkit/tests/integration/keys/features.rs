@@ -1,4 +1,4 @@
-//! Keys beside other features and through each interface, on one server.
+//! Keys through each interface, and the life of an index, on one server.
 
 use std::fs;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ fn start(test: &str, options: &str) -> Option<(Server, Keys)> {
 }
 
 /// The files that hold the salts of the indexes, with their contents.
-fn salts(folder: PathBuf) -> Vec<Vec<u8>> {
+pub(super) fn salts(folder: PathBuf) -> Vec<Vec<u8>> {
     let paths = fs::read_dir(&folder).into_iter().flatten().flatten().map(|it| it.path());
     match folder.ends_with("key-index") {
         true => paths.filter_map(|it| fs::read(it).ok()).collect(),

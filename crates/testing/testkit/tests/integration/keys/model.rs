@@ -202,7 +202,7 @@ async fn compare(seed: u64, rounds: u64) {
         .with("broker.transactions_topic_partitions", "1")
         .with("broker.log.retention_check_interval_ms", "200");
     let Some(cluster) = Cluster::start(&format!("keys::model {seed}"), &shape) else { return };
-    let (is_compacted, is_tiered) = (seed % 2 == 0, seed % 4 >= 2);
+    let (is_compacted, is_tiered) = (seed.is_multiple_of(2), seed % 4 >= 2);
     let mut create = format!(
         "topic create {TOPIC} --partitions 2 --replication-factor 2 --config segment.ms=1000"
     );
