@@ -24,7 +24,7 @@ const NO_COORDINATOR: &str = "no coordinator is currently available for this key
 
 /// Clients retry endlessly after most codes. On this one, librdkafka and Java both give up and show the message.
 const FINAL: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
-const NO_SHARE_GROUPS: &str = "Thalweg does not support share groups";
+const NO_SHARE_GROUPS: &str = "Thalweg has no share coordinator";
 
 pub(crate) async fn find_coordinator(
     call: &Call<'_>,

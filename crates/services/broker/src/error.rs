@@ -339,7 +339,7 @@ impl ConditionError {
     pub fn code(self) -> ErrorCode {
         match self {
             Self::End { .. } | Self::Key { .. } | Self::Chain => ErrorCode::InvalidUpdateVersion,
-            Self::KeyInDoubt => ErrorCode::ReplicaNotAvailable,
+            Self::KeyInDoubt => ErrorCode::OffsetNotAvailable,
             Self::Deposed { .. } => ErrorCode::NotCoordinator,
             Self::UnknownCoordinator { .. } => ErrorCode::UnknownLeaderEpoch,
             Self::NotCoordinated => ErrorCode::InvalidRequest,

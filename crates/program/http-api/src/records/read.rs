@@ -61,7 +61,12 @@ pub(crate) async fn page(call: Call<'_>, topic: &str) -> Result<Response, Proble
     let mut reading = Reading::new(call.gateway, topic, from, query).await?;
     if reading.request.filter.is_none() {
         // Only the records of one response can be put in order, so each partition gets its share.
-        let share = (RESPONSE_BYTES / reading.partition_count.max(1)).max(PARTITION_BYTES_MIN);
+        let bytes = match reading.request.latest_per_key {
+            // Every record of a response is looked up, also those that the page has no room for.
+            true => RESPONSE_BYTES.min(limit << 10),
+            false => RESPONSE_BYTES,
+        };
+        let share = (bytes / reading.partition_count.max(1)).max(PARTITION_BYTES_MIN);
         reading.request.partition_max_bytes = u32::try_from(share).unwrap_or_default();
     }
     let (out, separator): (_, &[u8]) =

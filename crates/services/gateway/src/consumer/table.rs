@@ -43,6 +43,13 @@ impl Table {
         if convert::isolation_level(request.isolation_level)? != IsolationLevel::ReadCommitted {
             return Err(Error::invalid_request("latest_per_key reads only committed transactions"));
         }
+        let looks_at_values =
+            |it: &proto::RecordFilter| !it.expression.is_empty() || !it.contains.is_empty();
+        if request.follow && request.filter.as_ref().is_some_and(looks_at_values) {
+            let message = "a table that is followed can be filtered only by key, because its reader \
+                           would not learn that a key is deleted or no longer matches";
+            return Err(Error::invalid_request(message));
+        }
         let mut partitions: Vec<_> =
             request.partitions.iter().copied().map(PartitionIndex).collect();
         partitions.sort_unstable();
@@ -62,13 +69,10 @@ impl Table {
         // A partition that was added later has only changes.
         let end_of = |partition| ends.get(&partition).copied().unwrap_or(0);
         let end = end_of(piece.answer.partition);
-        if piece.offsets.first().is_none_or(|first| *first >= end) {
-            return Ok(());
-        }
         let decoded = proto::ReadResponse::decode(piece.records.clone());
         let mut rows = decoded.map_err(|_| ErrorCode::UnknownServerError)?.records;
-        let changes = rows.split_off(rows.partition_point(|it| it.offset < end));
         rows.retain(|it| it.key.is_some());
+        let changes = rows.split_off(rows.partition_point(|it| it.offset < end));
         let mut records = Vec::new();
         for rows in rows.chunks(KEYS_AT_ONCE) {
             let found = rows.iter().zip(self.find(rows).await?);

@@ -32,10 +32,18 @@ pub(super) async fn write(
     let found =
         if count == Some(1) { Vec::new() } else { brokers.find_keys(&keys).await?.concat() };
     let own = call.partition.0;
-    let has_value_here = found.iter().any(|it| it.partition == own && !it.is_tombstone);
-    match found.first().filter(|it| it.partition != own && (has_value_here || !it.is_tombstone)) {
-        None => brokers.write_key(call, key, expected).await,
-        Some(newest) => Err(elsewhere(order, own, newest.partition)),
+    let here = found.iter().find(|it| it.partition == own && !it.is_tombstone);
+    match (found.first().filter(|it| it.partition != own), here) {
+        (Some(newest), _) if !newest.is_tombstone => Err(elsewhere(order, own, newest.partition)),
+        // The key is deleted, although this partition still has an older value.
+        (Some(_), Some(older)) if expected == Offset::NONE => {
+            brokers.write_key(call, key, Offset(older.offset)).await
+        }
+        (Some(_), Some(_)) => {
+            let error = Error::new(ErrorCode::InvalidUpdateVersion, "the key has been deleted");
+            Err(Error { key_offset: Some(Offset::NONE.0), ..error.not_applied() })
+        }
+        _ => brokers.write_key(call, key, expected).await,
     }
 }
 

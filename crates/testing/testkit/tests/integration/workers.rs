@@ -34,14 +34,10 @@ fn create_topics(at: &impl Operator, partition_count: i32) {
     }
 }
 
-/// The committed offsets of the group, which reads one topic. None during a transaction.
+/// The committed offsets of the group, which reads one topic.
 fn offsets(at: &impl Operator) -> Vec<i64> {
     let offset = |row: &str| row.rsplit(',').next()?.parse().ok();
-    let told = run(at, &format!("group offsets {GROUP}"), "");
-    if told.stderr.contains("UNSTABLE_OFFSET_COMMIT") {
-        return Vec::new();
-    }
-    let rows = told.expect_success();
+    let rows = at.ok(&format!("group offsets {GROUP}"));
     rows.lines().map(|row| offset(row).expect("a row ends with its offset")).collect()
 }
 

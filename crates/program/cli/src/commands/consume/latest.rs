@@ -1,5 +1,6 @@
 //! `--latest`: a topic as a table, or one of its keys.
 
+use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_types::ErrorCode;
 use tokio::time::{Instant, sleep};
@@ -8,6 +9,7 @@ use super::arguments::Consume;
 use super::printer::Printer;
 use super::search::{self, RETRY_PAUSE, RETRY_TIME_MAX};
 use crate::client::{Failure, Server};
+use crate::output;
 
 pub(super) async fn run(server: &Server, arguments: &Consume) -> Result<(), Failure> {
     let [topic] = &arguments.topics[..] else {
@@ -22,12 +24,21 @@ pub(super) async fn run(server: &Server, arguments: &Consume) -> Result<(), Fail
         latest_per_key: true,
         ..Default::default()
     };
+    if !request.follow && look_up_of(&request).is_none() {
+        tell_held(server, topic.as_str()).await?;
+    }
     let mut printer = Printer::begin(arguments, Some(server))?;
     let (mut until, mut told) = (Instant::now() + RETRY_TIME_MAX, String::new());
     loop {
         let cursor = request.cursor.clone();
         let result = match look_up_of(&request) {
-            Some(look_up) => get(server, look_up, &mut printer).await,
+            Some(look_up) => match get(server, look_up, &mut printer).await {
+                // The index has the bytes of a key, and only a read can compare its decoded form.
+                Err(Failure::Incomplete(_)) if arguments.decode => {
+                    read(server, &mut request, &mut printer).await
+                }
+                result => result,
+            },
             None => read(server, &mut request, &mut printer).await,
         };
         let Err(failure) = result else { return Ok(()) };
@@ -53,6 +64,37 @@ pub(super) async fn run(server: &Server, arguments: &Consume) -> Result<(), Fail
     }
 }
 
+/// Without this, the table would seem to be newer than it is.
+async fn tell_held(server: &Server, topic: &str) -> Result<(), Failure> {
+    let described = server.describe_topic(topic).await?;
+    let spec = proto::OffsetSpec::Latest.into();
+    let query = |partition| proto::OffsetQuery {
+        topic: topic.to_owned(),
+        partition,
+        spec,
+        ..Default::default()
+    };
+    let queries: Vec<_> = (0..).take(described.partitions.len()).map(query).collect();
+    let mut ends = Vec::new();
+    for isolation in [IsolationLevel::ReadUncommitted, IsolationLevel::ReadCommitted] {
+        let request = proto::ListOffsetsRequest {
+            queries: queries.clone(),
+            isolation_level: isolation.into(),
+        };
+        ends.push(server.answer(server.consumer().list_offsets(request).await)?.offsets);
+    }
+    let both = ends[0].iter().zip(&ends[1]);
+    let count: i64 =
+        both.filter_map(|(all, stable)| Some((all.offset? - stable.offset?).max(0))).sum();
+    if count > 0 {
+        eprintln!(
+            "thalweg: an open transaction holds back up to {}",
+            output::counted(count, "change")
+        );
+    }
+    Ok(())
+}
+
 /// The `Get` that gives the same as the read, if there is one.
 fn look_up_of(read: &proto::ReadRequest) -> Option<proto::GetRequest> {
     let filter =
@@ -76,7 +118,7 @@ async fn get(
     let records: Vec<_> = entries.into_iter().filter_map(|entry| entry.record).collect();
     if records.is_empty() {
         return Err(Failure::Incomplete(format!(
-            "topic {topic} has no value for a key of exactly these bytes"
+            "topic {topic} has no value for a key of exactly these bytes; if its keys have a schema, add --decode"
         )));
     }
     print(printer, &topic, &records)

@@ -3,16 +3,21 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::path::Path;
+use std::time::Duration;
 
 use thalweg_doctor::View;
 use thalweg_proto::consumer::v1::CommittedOffsetsRequest;
+use thalweg_types::ErrorCode;
 use thalweg_types::TopicName;
+use tokio::time::{Instant, sleep};
 
 use super::names;
 use crate::client::{Failure, Server};
 use crate::pipes::Stdout;
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
+const UNSTABLE_WAIT_MAX: Duration = Duration::from_secs(10);
+const UNSTABLE_PAUSE: Duration = Duration::from_millis(10);
 
 /// By topic and partition.
 pub(super) type Offsets = BTreeMap<(String, i32), i64>;
@@ -40,14 +45,28 @@ pub(super) async fn of_group(server: &Server, group: &str) -> Result<(Offsets, V
         CommittedOffsetsRequest { group_id, partitions: Vec::new(), require_stable: true };
     let mut client = server.consumer();
     let (mut offsets, group) = (Offsets::new(), names::shown(group));
-    let committed = server.answer(client.committed_offsets(request).await)?;
-    let view = View::of(committed.filtered);
-    for one in committed.offsets {
-        if let Some(error) = one.error {
-            return Err(Failure::refused(format!("group {group}"), error));
+    let until = Instant::now() + UNSTABLE_WAIT_MAX;
+    // A group that works in transactions often has one open, though never for long in one partition.
+    let view = loop {
+        let committed = server.answer(client.committed_offsets(request.clone()).await)?;
+        let mut failure = None;
+        for one in committed.offsets {
+            match (one.error, (one.topic, one.partition)) {
+                (None, name) => offsets.extend(one.offset.map(|offset| (name, offset))),
+                (Some(_), name) if offsets.contains_key(&name) => {}
+                (Some(error), _) => {
+                    failure = Some(Failure::refused(format!("group {group}"), error))
+                }
+            }
         }
-        offsets.extend(one.offset.map(|offset| ((one.topic, one.partition), offset)));
-    }
+        match failure {
+            None => break View::of(committed.filtered),
+            Some(it) if it.is(ErrorCode::UnstableOffsetCommit) && Instant::now() < until => {
+                sleep(UNSTABLE_PAUSE).await
+            }
+            Some(failure) => return Err(failure),
+        }
+    };
     if offsets.is_empty() {
         let seen = if view.gap("topics").is_some() { " that you may see" } else { "" };
         Err(Failure::Incomplete(format!("group {group} has no committed offsets{seen}")))

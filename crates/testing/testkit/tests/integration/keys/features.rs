@@ -158,7 +158,7 @@ fn the_guide_works_as_it_is_written() {
     let printed = finish(&mut bash, b"").expect_success();
     for part in [
         "\n7\npear=3\napple=7\n",
-        "etag: \"0-2\"",
+        "etag: \"0-2-",
         "\"offset\":3",
         "its offset is 3, not 2",
         "\"offset\":5",
@@ -206,4 +206,38 @@ fn the_samples_count_exactly_and_the_cache_follows() {
     counts.sort();
     assert_eq!(counts, ["", "0\n", "1\n", "2\n", "3\n", "4\n"]);
     total_is("2");
+}
+
+#[tokio::test]
+async fn a_key_that_another_partitioner_has_placed_is_replaced_and_deleted_for_good() {
+    let Some((server, keys)) = start("keys::placed", "--partitions 4") else { return };
+    let send = |method: &str| {
+        let url = format!("http://{}/v1/topics/{TOPIC}/keys/apple", server.http());
+        finish(
+            std::process::Command::new("curl").args(["-fsS", "-X", method, "-d", "new", &url]),
+            b"",
+        )
+        .expect_success()
+    };
+    let own = keys.produce(write("apple", Some("first"), None)).await.unwrap().partition;
+    let other = (own + 1) % 4;
+    load(&server, &format!("--partition {other}"), "apple=old");
+    assert!(send("PUT").contains(&format!("\"partition\":{other}")));
+    send("DELETE");
+    for partition in [own, other] {
+        assert_eq!(server.ok(&format!("consume {TOPIC} --latest --partition {partition}")), "");
+    }
+
+    // A tombstone elsewhere deletes the key too, so it can be created again.
+    keys.produce(write("apple", Some("again"), Some(-1))).await.unwrap();
+    let before = keys.get("apple").await.key_offset;
+    keys.produce(ProduceRequest { partition: Some((own + 2) % 4), ..write("apple", None, None) })
+        .await
+        .unwrap();
+    assert_eq!(
+        keys.produce(write("apple", Some("late"), Some(before))).await.unwrap_err().key_offset,
+        Some(-1)
+    );
+    keys.produce(write("apple", Some("last"), Some(-1))).await.unwrap();
+    assert_eq!(keys.value("apple").await.as_deref(), Some("last"));
 }

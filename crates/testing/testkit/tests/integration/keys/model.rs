@@ -31,6 +31,8 @@ struct Run {
     map: BTreeMap<String, Row>,
     is_compacted: bool,
     count: u64,
+    /// A write has waited for an open transaction, which takes seconds.
+    has_waited: bool,
 }
 
 impl Run {
@@ -101,6 +103,15 @@ impl Run {
             Row { partition: stored.partition, offset: stored.base_offset, value },
         );
         self.check_get().await;
+        if !std::mem::replace(&mut self.has_waited, true) {
+            let key = &rows[0].0;
+            let error = self
+                .keys
+                .produce(write(key, None, Some(self.key_offset(key))))
+                .await
+                .expect_err("it is held");
+            assert!(error.retriable && error.message.contains("open transaction"), "{error:?}");
+        }
         let commit = self.dice.one_in(2);
         let result = if commit { TransactionResult::Commit } else { TransactionResult::Abort };
         let end = with!(EndTransactionRequest { producer_token: token, result: result.into() });
@@ -215,8 +226,15 @@ async fn compare(seed: u64, rounds: u64) {
     }
     cluster.ok(&create);
     let keys = Keys::at(cluster.grpc(1));
-    let mut run =
-        Run { cluster, keys, dice: Dice::new(seed), map: BTreeMap::new(), is_compacted, count: 0 };
+    let mut run = Run {
+        cluster,
+        keys,
+        dice: Dice::new(seed),
+        map: BTreeMap::new(),
+        is_compacted,
+        count: 0,
+        has_waited: false,
+    };
     for _ in 0..rounds {
         let mut kinds = Vec::from_iter(0..STEP_KINDS);
         while !kinds.is_empty() {

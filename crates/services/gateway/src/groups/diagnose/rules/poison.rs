@@ -21,11 +21,12 @@ pub(super) fn poison_record(watched: &Watched) -> Option<proto::Diagnosis> {
         row.lag_records() > 0
             && before(row, watched).is_some_and(|it| it.committed_offset == row.committed_offset)
     };
-    let stood = || watched.last.partitions.iter().filter(has_stood);
-    let noted = stood().filter_map(|row| {
-        let note = watched.abandoned.get(&(row.topic.clone(), row.partition))?;
-        (note.count >= CRASHES_MIN).then_some((row, *note))
-    });
+    // A note goes when the offset passes it, so the offset need not have stood for the whole watch.
+    let noted =
+        watched.last.partitions.iter().filter(|row| row.lag_records() > 0).filter_map(|row| {
+            let note = watched.abandoned.get(&(row.topic.clone(), row.partition))?;
+            (note.count >= CRASHES_MIN).then_some((row, *note))
+        });
     if let Some((row, note)) = noted.max_by_key(|(_, note)| (note.is_alone, note.count)) {
         let Abandoned { count, first, end, is_alone } = note;
         let finding = if is_alone {
@@ -47,7 +48,13 @@ pub(super) fn poison_record(watched: &Watched) -> Option<proto::Diagnosis> {
     if watched.departures < STORM_CHANGES_MIN || watched.time < SILENT_MIN {
         return None;
     }
-    let rows: Vec<_> = stood().filter(|row| is_behind(row, watched)).collect();
+    let rows: Vec<_> = watched
+        .last
+        .partitions
+        .iter()
+        .filter(has_stood)
+        .filter(|row| is_behind(row, watched))
+        .collect();
     let row = rows.iter().max_by_key(|row| row.lag_ms)?;
     let offset = row.committed_offset?;
     let others = match rows.len() - 1 {
