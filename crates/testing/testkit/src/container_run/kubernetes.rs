@@ -21,7 +21,6 @@ pub use racks::kubernetes_racks;
 use watch::Watch;
 
 const GUIDE: &str = "docs/guides/kubernetes.md";
-const REFERENCE: &str = "docs/reference/kubernetes.md";
 const NODE: &str = "10.88.0.1";
 const STEP_TIME_MAX: Duration = Duration::from_mins(15);
 
@@ -182,8 +181,7 @@ fn take_under_load(client: Client, up: Duration, steps: &[Step]) -> Report {
     let grpc = format!("{NODE}:30051").parse().expect("an address");
     let target = Target { client, kafka: format!("{NODE}:30092"), grpc };
     let steps = steps.iter().map(|(name, before, after)| {
-        let page = if name.starts_with("kubectl-") { REFERENCE } else { GUIDE };
-        let block = if name.starts_with('!') { String::new() } else { script(page, name) };
+        let block = if name.starts_with('!') { String::new() } else { script(GUIDE, name) };
         (name.trim_start_matches('!').to_owned(), move || {
             drop(run(&format!("{before}\n{block}\n{after}")))
         })
