@@ -377,7 +377,7 @@ pub const KEYS: &[Key] = &[
         HOUR_MS,
         "With `{n}` in `broker.data_dir`: when all brokers of the disk have stopped and fewer start \
          again, how long those wait before they run \
-         [stand-ins](../reference/compose.md#stand-ins) for the others. 0 means never. \
+         [stand-ins](../guides/compose.md#stand-ins) for the others. 0 means never. \
          The image sets 5000.",
     )
     .in_cluster_only(),
@@ -389,7 +389,7 @@ pub const KEYS: &[Key] = &[
         "How long the broker keeps serving after SIGTERM while another broker is stopping or \
          replicas of its partitions are out of sync. After SIGINT it waits only while \
          [partitions that need it are \
-         moved](../reference/balancing.md#stop-a-broker-without-a-decommission). A second \
+         moved](../guides/balancing.md#stop-a-broker-without-a-decommission). A second \
          signal ends the wait.",
     )
     .in_cluster_only(),

@@ -44,7 +44,7 @@ fn it_asks_first_and_then_no_file_has_a_deleted_value() {
     );
     let copies = holding(&data, "private-value");
     assert!(copies.len() > 8, "four objects, their leftovers and the disk: {copies:?}");
-    let erase = script("docs/reference/erase.md", "erase");
+    let erase = script("docs/guides/erasing.md", "erase");
     assert!(server.ok(erase.trim().trim_start_matches("thalweg ")).starts_with("Erased."));
     assert_eq!(holding(&data, "private-value"), Vec::<PathBuf>::new());
     for topic in ["cut", "keyed", "plain-keyed"] {
