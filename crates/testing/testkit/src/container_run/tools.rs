@@ -1,4 +1,4 @@
-//! The address of `docs/guides/kafka-tools.md`, plain and secured. `clients/tools` makes the calls of kminion, topicctl and kafka_exporter there.
+//! The brokers' address for tools in `docs/guides/operations.md`, plain and secured. `clients/tools` makes the calls of kminion, topicctl and kafka_exporter there.
 
 use std::collections::BTreeSet;
 use std::process::Command;

@@ -152,7 +152,7 @@ fn the_documented_commands_work_also_through_the_edge() {
     };
     assert_eq!(
         names(&said, "thalweg_tls_"),
-        names(&read("docs/reference/tls.md"), "| `thalweg_tls_")
+        names(&read("docs/guides/security.md"), "| `thalweg_tls_")
     );
 }
 

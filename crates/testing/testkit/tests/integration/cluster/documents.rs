@@ -215,9 +215,7 @@ fn every_metric_is_described_and_what_is_described_exists() {
 
     let mut known = sample_names(&told);
     // Only processes with TLS or logins have these. The tests of security and of the alerts look for them.
-    known.extend(mentioned(
-        &(read("docs/reference/tls.md") + &read("docs/reference/authentication.md")),
-    ));
+    known.extend(mentioned(&read("docs/guides/security.md")));
     for file in ["alerts.yaml", "grafana/dashboards/thalweg.json"] {
         let used = mentioned(&read(&format!("deploy/observability/{file}")));
         assert!(!used.is_empty());

@@ -29,7 +29,7 @@ const RECIPES: &str = r#"
 
 /// The flags that the manual's table gives for a kind of certificate.
 fn cure(kind: &str) -> String {
-    let manual = read("docs/reference/tls.md");
+    let manual = read("docs/guides/security.md");
     let row = manual.lines().find(|row| row.starts_with(&format!("| {kind}")));
     row.and_then(|row| row.rsplit('`').nth(1)).expect("a row that ends with flags").to_owned()
 }

@@ -144,6 +144,6 @@ async fn metrics_and_reasons_need_the_right_to_describe_the_cluster() {
     let exported = names(&get("https", "/metrics", &admin), "thalweg_login_");
     assert_eq!(
         (exported.len(), exported),
-        (4, names(&read("docs/reference/authentication.md"), "| `thalweg_login_"))
+        (4, names(&read("docs/guides/security.md"), "| `thalweg_login_"))
     );
 }

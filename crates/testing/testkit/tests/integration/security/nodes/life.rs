@@ -82,7 +82,7 @@ fn assert_metrics_are_documented(cluster: &Cluster) {
         let rests = text.lines().filter_map(|line| line.strip_prefix(prefix));
         rests.filter_map(|rest| rest.split([' ', '`']).next()).map(str::to_owned).collect()
     };
-    let documented = names(&read("docs/reference/tls.md"), "| `thalweg_node_");
+    let documented = names(&read("docs/guides/security.md"), "| `thalweg_node_");
     assert_eq!(names(&cluster.metrics(Party::Broker(1)), "thalweg_node_"), documented);
 }
 
