@@ -1,4 +1,6 @@
-//! An in-memory store: for simulations, which may touch no real file, and as the model that the durable store is compared with.
+//! An in-memory store. It holds every controller's state, of which `MirroredKv` keeps a copy on disk.
+//!
+//! It also serves simulations, which may touch no real file, and is the model that the durable store is compared with.
 
 use std::collections::BTreeMap;
 
