@@ -24,7 +24,7 @@ const NO_COORDINATOR: &str = "no coordinator is currently available for this key
 
 /// Clients retry endlessly after most codes. On this one, librdkafka and Java both give up and show the message.
 const FINAL: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
-const NO_SHARE_GROUPS: &str = "Thalweg has no share coordinator";
+const NO_SHARE_COORDINATOR: &str = "Thalweg has no share coordinator";
 
 pub(crate) async fn find_coordinator(
     call: &Call<'_>,
@@ -95,7 +95,7 @@ fn find(view: &View<'_>, key_type: i8, key: KafkaString) -> Coordinator {
     let wanted = match key_type {
         GROUP => CoordinatorKey::Group(&key),
         TRANSACTION => CoordinatorKey::Transaction(&key),
-        SHARE => return refused(key, FINAL, NO_SHARE_GROUPS),
+        SHARE => return refused(key, FINAL, NO_SHARE_COORDINATOR),
         _ => return refused(key, ErrorCode::InvalidRequest, "unknown coordinator key type"),
     };
     let partition = view.image().partition_for(wanted);
