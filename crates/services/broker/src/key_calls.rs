@@ -1,4 +1,4 @@
-//! What a leader does with its key index: it finds the newest records of keys (K1), and writes a key if it is unchanged (K2).
+//! What a leader does with its key index: it finds the newest records of keys (KEY1), and writes a key if it is unchanged (KEY2).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

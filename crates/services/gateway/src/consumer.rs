@@ -1,6 +1,5 @@
 //! The Consumer service: reading by position or as a member of a group, and keeping how far groups have read.
 
-mod commit;
 mod credit;
 mod fetch;
 #[cfg(feature = "fuzzing")]
@@ -22,13 +21,12 @@ use thalweg_proto::stubs::Encoded;
 use thalweg_rpc::context_of;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::groups::commit;
 use crate::registry::Registry;
 use crate::room::ResponseRoom;
 use crate::shared::Shared;
 use crate::streams::{self, Responses};
 use messages::WAITING_MAX;
-
-pub(crate) use commit::check_commit;
 
 /// Implements `thalweg.consumer.v1.Consumer`.
 pub(crate) struct ConsumerService(pub(crate) Arc<Shared>, pub(crate) Arc<Registry>);

@@ -1,6 +1,7 @@
 //! The gRPC calls about groups. They are translated to Kafka requests to the coordinators, and the responses are translated back.
 
 pub(crate) mod abandoned;
+pub(crate) mod commit;
 pub(crate) mod describe;
 pub(crate) mod diagnose;
 pub(crate) mod lag;

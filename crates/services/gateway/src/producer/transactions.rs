@@ -16,10 +16,10 @@ use thalweg_types::access::Operation::{Read, Write};
 use thalweg_types::{CoordinatorKey, ErrorCode, ProducerEpoch, ProducerId, TransactionResult};
 
 use super::transaction_errors;
-use crate::consumer::check_commit;
 use crate::convert;
 use crate::convert::Name;
 use crate::coordinators::{ask, error_of, shown, unexpected};
+use crate::groups::commit::check_commit;
 use crate::groups::group_id;
 use crate::groups::offsets::{GroupOffset, Member};
 use crate::producer::token::Token;

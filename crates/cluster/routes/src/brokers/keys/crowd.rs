@@ -1,7 +1,7 @@
 //! Lets small look-ups in one topic share a call to each leader.
 //!
 //! A caller that finds no call under way makes one at once. The others gather, and the first of them makes the next for all. Nobody joins a
-//! call that has begun, because it might miss a write that was acknowledged since (K1).
+//! call that has begun, because it might miss a write that was acknowledged since (KEY1).
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};

@@ -7,7 +7,6 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::Offset;
 use thalweg_types::access::Operation::Describe;
 
-use super::fetch::PARTITIONS_MAX;
 use crate::convert;
 use crate::convert::Name;
 use crate::coordinators::non_member;
@@ -16,10 +15,11 @@ use crate::groups::{group_id, offsets};
 use crate::rights::Refused;
 use crate::shared::Shared;
 
+const PARTITIONS_MAX: usize = 10_000;
 /// Longest text kept with an offset that is passed on; the cluster's own limit is usually lower, and answered per partition.
 const METADATA_BYTES_MAX: usize = i16::MAX as usize;
 
-pub(super) async fn commit(
+pub(crate) async fn commit(
     shared: &Shared,
     request: proto::CommitRequest,
     context: &CallContext,
@@ -58,7 +58,7 @@ pub(crate) fn check_commit(
     Ok((member, positions))
 }
 
-pub(super) async fn committed(
+pub(crate) async fn committed(
     shared: &Shared,
     request: proto::CommittedOffsetsRequest,
     context: &CallContext,
