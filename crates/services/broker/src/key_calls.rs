@@ -1,10 +1,12 @@
 //! What a leader does with its key index: it finds the newest records of keys (KEY1), and writes a key if it is unchanged (KEY2).
 
+use std::slice;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_metadata_core::Endpoint;
@@ -21,7 +23,7 @@ use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::error::{AppendError, ConditionError, FetchError, RequestIdError};
 use crate::fetch::{await_change, fetch_for_itself};
-use crate::keys::{Fault, Index, KeyHash, Recent, Version, read_from};
+use crate::keys::{Fault, Index, KeyHash, Progress, Recent, Version, read_from};
 use crate::partition::{Checked, Condition, Partition, Pending, View};
 
 /// For an index that is being built. A gateway waits longer than this.
@@ -36,6 +38,9 @@ const RECENT_OFFSETS_MAX: i64 = 200_000;
 const FOUND_BYTES_MAX: usize = 8 << 20;
 /// A larger batch is searched on a blocking thread.
 const INLINE_BYTES_MAX: usize = 16 << 10;
+/// More keys, or more recent records, are hashed on a blocking thread.
+const INLINE_COUNT_MAX: usize = 256;
+const PARTITIONS_AT_ONCE: usize = 8;
 
 /// One call's look-up, in any number of partitions.
 pub(crate) struct Search {
@@ -59,11 +64,12 @@ pub(crate) struct KeyWrite {
 struct Look {
     index: Arc<Index>,
     view: View,
-    doubted_to: Offset,
+    progress: Progress,
     keys: Vec<KeyState>,
 }
 
 struct KeyState {
+    hash: KeyHash,
     committed: Option<Version>,
     /// A newer record that is not aborted, and the offset that will decide it.
     pending: Option<(Version, Offset)>,
@@ -80,10 +86,21 @@ impl Search {
 impl Broker {
     pub(crate) async fn find_keys(
         &self,
-        partition: &Arc<Partition>,
+        partitions: &[Arc<Partition>],
         search: &Search,
     ) -> Result<Vec<FoundKey>, Error> {
-        let mut look = self.look(partition, search).await?;
+        let looks = self.look(partitions, search).await?;
+        let finding: Vec<_> =
+            partitions.iter().zip(looks).map(|(it, look)| self.find_in(it, search, look)).collect();
+        stream::iter(finding).buffer_unordered(PARTITIONS_AT_ONCE).try_concat().await
+    }
+
+    async fn find_in(
+        &self,
+        partition: &Arc<Partition>,
+        search: &Search,
+        mut look: Look,
+    ) -> Result<Vec<FoundKey>, Error> {
         // A record that only the leader has may have been acknowledged too, with acks=1. Later ones do not concern this call.
         let first_end = look.view.offsets.log_end();
         let awaited_until = |key: &KeyState| {
@@ -106,7 +123,7 @@ impl Broker {
             look.keys.iter().filter_map(awaited_until).max().filter(|it| *it > Instant::now())
         {
             await_commit(partition, &look.view, until).await;
-            look = self.look(partition, search).await?;
+            look = self.look(slice::from_ref(partition), search).await?.remove(0);
         }
         self.load(partition, search, &look).await
     }
@@ -120,7 +137,7 @@ impl Broker {
     ) -> Result<Pending, Error> {
         let search = Search::of(vec![write.key.clone()]);
         loop {
-            let look = self.look(partition, &search).await?;
+            let look = self.look(slice::from_ref(partition), &search).await?.remove(0);
             let found = self.load(partition, &search, &look).await?.pop();
             let committed =
                 found.filter(|it| !it.is_tombstone).map_or(Offset::NONE, |it| Offset(it.offset));
@@ -168,7 +185,7 @@ impl Broker {
             if committed != expected {
                 return Err(ConditionError::Key { expected, present: committed }.into());
             }
-            match look.is_still_true(partition, &mut recent, &write.key) {
+            match look.is_still_true(partition, &mut recent) {
                 true => Ok(()),
                 false => Err(ConditionError::KeyInDoubt.into()),
             }
@@ -177,8 +194,39 @@ impl Broker {
         partition.append_admitted(batch, &produced, Acks::All, condition.as_ref(), timeline, admit)
     }
 
+    /// The stores of all partitions are read in one trip to a blocking thread, which costs more than a few look-ups do.
+    async fn look(
+        &self,
+        partitions: &[Arc<Partition>],
+        search: &Search,
+    ) -> Result<Vec<Look>, Error> {
+        loop {
+            let mut looks = Vec::with_capacity(partitions.len());
+            for partition in partitions {
+                looks.push(self.look_at_recent(partition, search).await?);
+            }
+            let needs_store = looks.iter().flat_map(|it| &it.keys).any(|it| it.committed.is_none());
+            let completing = move || looks.iter_mut().try_for_each(Look::complete).map(|()| looks);
+            match if needs_store { blocking(completing).await } else { completing() } {
+                Ok(looks) => return Ok(looks),
+                Err(_) if search.began.elapsed() < WAIT_MAX => {}
+                Err(_) => {
+                    return Err(Error::new(
+                        ErrorCode::OffsetNotAvailable,
+                        "the key index is being built again",
+                    )
+                    .not_applied());
+                }
+            }
+        }
+    }
+
     /// Waits until the index is near enough to the log's end.
-    async fn look(&self, partition: &Arc<Partition>, search: &Search) -> Result<Look, Error> {
+    async fn look_at_recent(
+        &self,
+        partition: &Arc<Partition>,
+        search: &Search,
+    ) -> Result<Look, Error> {
         let (name, until) = (partition.name(), search.began + WAIT_MAX);
         if partition.rules().key_index == Some(false) {
             let message = format!(
@@ -211,26 +259,21 @@ impl Broker {
             if index.check(progress).is_ok() && is_near {
                 recent.enter(view.epoch);
                 recent.begin_at(from);
-                let (index, keys) = (Arc::clone(&index), Arc::clone(&search.keys));
-                let doubted_to = progress.doubted_to(view.erased_to);
                 let is_stale = search.with_records && mutant!(Mutant::M141);
-                let looking = move || {
-                    if !is_stale && !recent.read_to(&index, end, true) {
-                        return None;
-                    }
-                    let hashes: Vec<_> = keys.iter().map(|key| index.hash(key)).collect();
-                    let mut keys: Vec<_> =
-                        hashes.iter().map(|it| KeyState::of(&recent, *it, &view)).collect();
-                    drop(recent);
-                    keys.iter_mut()
-                        .zip(hashes)
-                        .try_for_each(|(key, hash)| key.complete(&index, hash, &view))
-                        .ok()?;
-                    // A keyspace that has been deleted meanwhile finds nothing.
-                    index.check(progress).ok()?;
-                    Some(Look { index, view, doubted_to, keys })
+                let is_quick = search.keys.len() <= INLINE_COUNT_MAX
+                    && end.records_since(recent.end) <= INLINE_COUNT_MAX as i64
+                    && (is_stale || recent.read_to(&index, end, false));
+                let (index, keys) = (Arc::clone(&index), Arc::clone(&search.keys));
+                let mut looking = move || {
+                    (is_stale || recent.read_to(&index, end, true)).then(|| {
+                        let keys = keys
+                            .iter()
+                            .map(|key| KeyState::of(&recent, index.hash(key), &view))
+                            .collect();
+                        Look { index: Arc::clone(&index), view, progress, keys }
+                    })
                 };
-                if let Some(look) = blocking(looking).await {
+                if let Some(look) = if is_quick { looking() } else { blocking(looking).await } {
                     return Ok(look);
                 }
             } else {
@@ -269,7 +312,9 @@ impl Broker {
             })
         });
         let is_read = |it: &FoundKey| {
-            !it.is_tombstone && (search.with_records || it.offset < look.doubted_to.0)
+            !it.is_tombstone
+                && (search.with_records
+                    || it.offset < look.progress.doubted_to(look.view.erased_to).0)
         };
         let (mut unread, mut found): (Vec<_>, Vec<_>) = found.partition(is_read);
         unread.sort_by_key(|it| it.offset);
@@ -324,18 +369,33 @@ impl Broker {
 }
 
 impl Look {
+    /// Waits for the disk, unless every key has a recent record.
+    fn complete(&mut self) -> Result<(), Fault> {
+        for key in &mut self.keys {
+            let committed = if key.committed.is_some() {
+                key.committed
+            } else {
+                self.index.stored(key.hash)?
+            };
+            key.committed =
+                committed.filter(|it| !it.is_dead(self.view.start, self.view.erased_to));
+        }
+        // A keyspace that has been deleted meanwhile finds nothing.
+        self.index.check(self.progress)
+    }
+
     /// Whether the log, to its very end, has no newer record of the key, except aborted ones. Runs under the partition's lock.
-    fn is_still_true(&self, partition: &Partition, recent: &mut Recent, key: &[u8]) -> bool {
+    fn is_still_true(&self, partition: &Partition, recent: &mut Recent) -> bool {
         let (end, epoch) = partition.log().inspect(|log| {
             let end = log.offsets().log_end();
             (end, log.epochs().epoch_at(end))
         });
-        let (seen_to, key) = (self.view.offsets.log_end(), self.index.hash(key));
-        self.keys.iter().all(|it| it.pending.is_none())
+        let (seen_to, key) = (self.view.offsets.log_end(), &self.keys[0]);
+        key.pending.is_none()
             && (epoch, recent.epoch()) == (Some(self.view.epoch), self.view.epoch)
             && recent.start <= seen_to
             && recent.read_to(&self.index, end, false)
-            && recent.of(key).last().is_none_or(|it| it.version.offset < seen_to)
+            && recent.of(key.hash).last().is_none_or(|it| it.version.offset < seen_to)
     }
 }
 
@@ -344,17 +404,10 @@ impl KeyState {
         let (seen, end) = (recent.of(key), view.offsets.high_watermark());
         let newer = seen.iter().rposition(|it| it.decided_by < end).map_or(0, |place| place + 1);
         Self {
+            hash: key,
             committed: seen[..newer].last().map(|it| it.version),
             pending: seen.get(newer).map(|it| (it.version, it.decided_by)),
         }
-    }
-
-    /// Waits for the disk.
-    fn complete(&mut self, index: &Index, key: KeyHash, view: &View) -> Result<(), Fault> {
-        let committed =
-            if self.committed.is_some() { self.committed } else { index.stored(key)? };
-        self.committed = committed.filter(|it| !it.is_dead(view.start, view.erased_to));
-        Ok(())
     }
 }
 

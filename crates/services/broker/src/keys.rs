@@ -37,7 +37,7 @@ use crate::partition::Partition;
 pub(crate) use index::{Fault, Index, read_from};
 pub(crate) use recent::Recent;
 use store::{Folder, Store};
-pub(crate) use store::{KeyHash, Version};
+pub(crate) use store::{KeyHash, Progress, Version};
 
 const FOLDER: &str = "key-index";
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);

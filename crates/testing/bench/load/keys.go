@@ -113,7 +113,12 @@ func natsTable() table {
 			return int64(entry.Revision())
 		},
 		swap: func(key string, expected int64) int64 {
-			return int64(must(bucket.Update(background, key, value, uint64(expected))))
+			revision, err := bucket.Update(background, key, value, uint64(expected))
+			// The first revision of a run may have come from a replica that lags.
+			for attempt := 0; err != nil && attempt < 100; attempt++ {
+				revision, err = bucket.Update(background, key, value, must(bucket.Get(background, key)).Revision())
+			}
+			return int64(must(revision, err))
 		},
 		put: func(keys []string) {
 			for _, key := range keys {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_routes::{Target, wire};
 use thalweg_rpc::Error;
@@ -15,8 +14,6 @@ use crate::broker::Broker;
 use crate::key_calls::{KeyWrite, Search};
 use crate::partition::Partition;
 
-const PARTITIONS_AT_ONCE: usize = 8;
-
 pub(super) async fn find(
     broker: &Broker,
     request: proto::FindKeysRequest,
@@ -26,11 +23,8 @@ pub(super) async fn find(
     let target = |partition| wire::decode_target(&topic, partition, &topic_id);
     target(0)?.topic_id.into_iter().for_each(|id| broker.key_indexes.ask_for(id));
     let search = Search { with_records, is_shared, ..Search::of(keys) };
-    let (search, target) = (&search, &target);
-    let found = stream::iter(partitions).map(|partition| async move {
-        broker.find_keys(&hosted(broker, &target(partition)?)?, search).await
-    });
-    let found = found.buffer_unordered(PARTITIONS_AT_ONCE).try_concat().await?;
+    let partitions = partitions.into_iter().map(|partition| hosted(broker, &target(partition)?));
+    let found = broker.find_keys(&partitions.collect::<Result<Vec<_>, _>>()?, &search).await?;
     Ok(proto::FindKeysResponse { found })
 }
 

@@ -8,14 +8,17 @@
 //! A store cannot promise that deleted entries leave its files. So an index is erased by overwriting its salt, without which no hash can be
 //! told from noise.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::io::Write as _;
 use std::path::PathBuf;
-use std::{fs, io};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use std::{fs, io, thread};
 
 use bytes::{Buf as _, BufMut as _};
 use fjall::config::{PartitioningPolicy, PinningPolicy};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions};
+use parking_lot::Mutex;
 use siphasher::sip128::SipHasher13;
 use thalweg_env::{OsRandom, Random as _};
 use thalweg_record::Record;
@@ -23,9 +26,12 @@ use thalweg_types::{LeaderEpoch, Offset, Timestamp, TopicId, TopicIdPartition};
 
 const STORE_PREFIX: &str = "store-";
 const CACHE_BYTES: u64 = 64 << 20;
-/// The journal bounds what all keyspaces together hold in memory.
 const JOURNAL_BYTES: u64 = 64 << 20;
 const MEMTABLE_BYTES: u64 = 4 << 20;
+/// Of all keyspaces together, which the store does not limit by itself.
+const UNFLUSHED_BYTES_MAX: u64 = 32 << 20;
+const FLUSH_WAIT_MAX: Duration = Duration::from_secs(10);
+const FLUSH_PAUSE: Duration = Duration::from_millis(10);
 const OPEN_FILES_MAX: usize = 256;
 const SWEPT_AT_ONCE: usize = 10_000;
 
@@ -67,12 +73,16 @@ pub(crate) struct Progress {
 
 pub(super) struct Folder(pub(super) PathBuf);
 
-pub(super) struct Store(Database);
+pub(super) struct Store(Database, Keyspaces);
+
+/// Those of the open tables, by name.
+type Keyspaces = Arc<Mutex<HashMap<String, Keyspace>>>;
 
 /// The index of one replica.
 pub(super) struct Table {
     database: Database,
     keyspace: Keyspace,
+    siblings: Keyspaces,
     hasher: SipHasher13,
     /// As it was opened.
     pub(super) progress: Progress,
@@ -135,10 +145,11 @@ impl Folder {
         let hashers = remaining.map(|id| Ok(SipHasher13::new_with_key(&self.salt(id)?)));
         let hashers = hashers.collect::<io::Result<Vec<_>>>()?;
         let names: HashSet<_> = hashers.iter().map(keyspace_name).collect();
+        store.1.lock().retain(|name, _| names.contains(name));
         for name in store.0.list_keyspace_names().iter().filter(|it| !names.contains(&***it)) {
             store.0.delete_keyspace(store.0.keyspace(name, options)?)?;
         }
-        let tables = hashers[stay.len()..].iter().map(|hasher| Table::open(&store.0, *hasher));
+        let tables = hashers[stay.len()..].iter().map(|hasher| Table::open(&store, *hasher));
         let tables = tables.collect::<fjall::Result<_>>()?;
         Ok(Some((store, tables)))
     }
@@ -166,7 +177,7 @@ impl Folder {
             .max_journaling_size(JOURNAL_BYTES)
             .max_cached_files(Some(OPEN_FILES_MAX))
             .worker_threads(1);
-        builder.open().map(Store)
+        Ok(Store(builder.open()?, Keyspaces::default()))
     }
 
     fn salt(&self, id: &TopicIdPartition) -> io::Result<Salt> {
@@ -196,7 +207,7 @@ impl Store {
 impl Table {
     /// Each step removes the mark of the step before. So if damage has taken steps from the middle, two marks are left, and if it has taken
     /// the first ones, the origin is missing.
-    fn open(database: &Database, hasher: SipHasher13) -> fjall::Result<Self> {
+    fn open(Store(database, siblings): &Store, hasher: SipHasher13) -> fjall::Result<Self> {
         let keyspace = database.keyspace(&keyspace_name(&hasher), options)?;
         let marks = keyspace.prefix([STEP]).map(|it| Ok(it.into_inner()?.1));
         let marks = marks.collect::<fjall::Result<Vec<_>>>()?;
@@ -206,7 +217,14 @@ impl Table {
             _ => None,
         };
         let progress = progress.ok_or_else(|| io::Error::other("some of its steps are missing"))?;
-        Ok(Self { database: database.clone(), keyspace, hasher, progress })
+        siblings.lock().insert(keyspace_name(&hasher), keyspace.clone());
+        Ok(Self {
+            database: database.clone(),
+            keyspace,
+            siblings: Arc::clone(siblings),
+            hasher,
+            progress,
+        })
     }
 
     pub(super) fn hash(&self, key: &[u8]) -> KeyHash {
@@ -223,6 +241,7 @@ impl Table {
         entries: impl IntoIterator<Item = (KeyHash, Version)>,
         progress: Progress,
     ) -> fjall::Result<()> {
+        self.make_room()?;
         let mark = |step: u64| [&[STEP], &step.to_be_bytes()[..]].concat();
         let mut batch = self.database.batch();
         for (key, version) in entries {
@@ -234,6 +253,20 @@ impl Table {
         }
         batch.insert(&self.keyspace, mark(progress.step), progress.encode());
         batch.commit()
+    }
+
+    /// A step waits for the store's flushes, so that a build cannot outrun them and fill the memory.
+    fn make_room(&self) -> fjall::Result<()> {
+        let (database, began) = (&self.database, Instant::now());
+        while database.write_buffer_size() > UNFLUSHED_BYTES_MAX && began.elapsed() < FLUSH_WAIT_MAX
+        {
+            if database.outstanding_flushes() == 0 {
+                let siblings = self.siblings.lock().clone();
+                siblings.values().try_for_each(|it| it.rotate_memtable().map(drop))?;
+            }
+            thread::sleep(FLUSH_PAUSE);
+        }
+        Ok(())
     }
 
     /// Counts some entries more than once.
@@ -250,6 +283,7 @@ impl Table {
                 batch.remove(&self.keyspace, key);
             }
             if batch.len() == SWEPT_AT_ONCE {
+                self.make_room()?;
                 std::mem::replace(&mut batch, self.database.batch()).commit()?;
             }
         }
