@@ -257,9 +257,9 @@ impl Broker {
             let (from, end) = (progress.offset.max(view.start), view.offsets.log_end());
             let is_near = from >= view.local_from && end.records_since(from) <= RECENT_OFFSETS_MAX;
             if index.check(progress).is_ok() && is_near {
-                recent.enter(view.epoch);
-                recent.begin_at(from);
                 let is_stale = search.with_records && mutant!(Mutant::M141);
+                recent.enter(if is_stale { LeaderEpoch::NONE } else { view.epoch });
+                recent.begin_at(from);
                 let is_quick = search.keys.len() <= INLINE_COUNT_MAX
                     && end.records_since(recent.end) <= INLINE_COUNT_MAX as i64
                     && (is_stale || recent.read_to(&index, end, false));

@@ -189,7 +189,7 @@ fn documents_name_only_commands_and_flags_that_exist() {
             // What follows `--` belongs to another program.
             let mut words = line.split_whitespace().take_while(|word| *word != "--");
             while let Some(word) = words.next() {
-                if let Some(flag) = word.strip_prefix("--") {
+                if let Some(flag) = word.strip_prefix("--").and_then(|it| it.split('=').next()) {
                     let known = command.get_arguments().find(|it| it.get_long() == Some(flag));
                     let known = known.unwrap_or_else(|| panic!("{line}"));
                     // The value of a flag that stands before a subcommand is none itself.

@@ -87,6 +87,8 @@ mod tests {
             // These keep replicas away, and a codec.
             "cordoned.log.dirs",
             "compression.type",
+            // The index is made from the records.
+            "thalweg.key.index",
             // These have no effect.
             "remote.copy.lag.bytes",
             "remote.copy.lag.ms",

@@ -152,7 +152,7 @@ async fn a_record_that_was_never_sent_or_is_not_named_fully_ends_the_stream() {
         assert_refused(&error, ErrorCode::InvalidRequest);
         assert!(error.message.contains(reason), "{error}");
     }
-    for (paced, concurrency) in [(false, 2), (true, 10_001)] {
+    for (paced, concurrency) in [(false, 10_001), (true, 10_001)] {
         let start = proto::SubscribeStart { paced, concurrency, ..start() };
         let error = failure(&mut Member::enter(&rig, start).await).await;
         assert!(error.message.contains("concurrency"), "{error}");

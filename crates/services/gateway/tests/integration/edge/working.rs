@@ -231,9 +231,9 @@ async fn a_filter_finishes_what_does_not_match_and_sends_what_it_cannot_judge() 
     let filter =
         Some(proto::RecordFilter { expression: "value.n > 5".into(), ..Default::default() });
     let mut member = Member::enter(&rig, proto::SubscribeStart { filter, ..start() }).await;
+    assert_eq!(next(&mut member, 2).await, [1, 2]);
     let warning = member.until(|it| if let Told::Warning(it) = it { Some(it) } else { None }).await;
     assert!(warning.message.contains("no result"), "{warning:?}");
-    assert_eq!(next(&mut member, 2).await, [1, 2]);
     member.say(done(0, [1, 2])).await;
     member.commit().await;
     assert_eq!(committed(&rig).await, [(0, Some(4))]);

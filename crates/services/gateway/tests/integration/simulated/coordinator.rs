@@ -10,7 +10,7 @@ use thalweg_group_core::{
     self as groups, GroupCall, GroupConfig, Groups, Now, Token, TopicFacts, Topics,
 };
 use thalweg_kafka::{Request, Response};
-use thalweg_kafka_coordination::{Cores, answer_group_call};
+use thalweg_kafka_coordination::{Cores, answer_group_call, answer_transaction_call};
 use thalweg_routes::{ClientRef, CoordinatorKey, CoordinatorPort};
 use thalweg_rpc::Error;
 use thalweg_txn_core::{self as transactions, Producer, Refusal};
@@ -109,6 +109,9 @@ impl CoordinatorPort for Line {
             let asking = Asking(coordinator, client);
             let response = match answer {
                 Some(response) => response,
+                None if matches!(request, Request::TxnOffsetCommit(_)) => {
+                    Box::pin(answer_transaction_call(&asking, version, request)).await.unwrap()
+                }
                 None => Box::pin(answer_group_call(&asking, version, request)).await.unwrap(),
             };
             outage.travel(world).await;

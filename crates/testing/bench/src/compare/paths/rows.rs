@@ -86,10 +86,10 @@ const DEFAULT: [Row; 16] = [
 ];
 
 const KEYS: [Load; 4] = [
-    Load::Keys("one caller looks up keys", &["-keys=get"]),
-    Load::Keys("256 callers look up keys", &["-keys=get", "-callers=256"]),
-    Load::Keys("one caller changes keys", &["-keys=swap"]),
-    Load::Keys("256 callers change keys", &["-keys=swap", "-callers=256"]),
+    Load::Keys("keys, one reader", &["-keys=get"]),
+    Load::Keys("keys, 256 readers", &["-keys=get", "-callers=256"]),
+    Load::Keys("keys, one writer", &["-keys=swap"]),
+    Load::Keys("keys, 256 writers", &["-keys=swap", "-callers=256"]),
 ];
 
 /// Texts choose among all loads on all paths.

@@ -42,11 +42,11 @@ async fn keep_incrementing(
     gateways: [Keys; 2],
     shared: Arc<Shared>,
 ) -> Vec<Increment> {
-    let (mut dice, mut done) = (Dice::new(writer), Vec::new());
+    let (mut dice, mut done, mut own) = (Dice::new(writer), Vec::new(), None);
     for number in (0_u64..).take_while(|_| !shared.is_over.load(SeqCst)) {
         // Half of the calls meet on a few counters.
         let spread = if dice.one_in(2) { 4 } else { COUNTERS };
-        let counter = dice.below(spread as u64) as usize;
+        let counter = own.take().unwrap_or_else(|| dice.below(spread as u64) as usize);
         let (key, known) = (format!("counter-{counter}"), &shared.known[counter]);
         let (before, gateway) = (known.load(SeqCst), dice.below(2) as usize);
         let Ok(Ok(mut entries)) = timeout(CALL_TIME_MAX, gateways[gateway].try_get(&[&key])).await
@@ -70,6 +70,8 @@ async fn keep_incrementing(
                     known.fetch_max(count + 1, SeqCst);
                     shared.increments.fetch_add(1, SeqCst);
                     done.push((key, value));
+                    // A stale answer is most likely just after a write.
+                    own = dice.one_in(2).then_some(counter);
                     break;
                 }
                 Ok(Err(error)) if error.code == ErrorCode::InvalidUpdateVersion => {
@@ -81,7 +83,9 @@ async fn keep_incrementing(
             }
             sleep(PAUSE).await;
         }
-        sleep(PAUSE).await;
+        if own.is_none() {
+            sleep(2 * PAUSE).await;
+        }
     }
     done
 }
