@@ -32,8 +32,6 @@ const WAIT_MAX: Duration = Duration::from_secs(3);
 const TRANSACTION_WAIT_MAX: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(5);
 const DOUBT_PAUSE: Duration = Duration::from_millis(50);
-/// Bounds the memory of [`Recent`], at about 150 bytes for each.
-const RECENT_OFFSETS_MAX: i64 = 200_000;
 /// Of the records of several keys.
 const FOUND_BYTES_MAX: usize = 8 << 20;
 /// A larger batch is searched on a blocking thread.
@@ -255,11 +253,13 @@ impl Broker {
                 return Err(Error::new(ErrorCode::ReplicaNotAvailable, message).not_applied());
             }
             let (from, end) = (progress.offset.max(view.start), view.offsets.log_end());
-            let is_near = from >= view.local_from && end.records_since(from) <= RECENT_OFFSETS_MAX;
-            if index.check(progress).is_ok() && is_near {
-                let is_stale = search.with_records && mutant!(Mutant::M141);
-                recent.enter(if is_stale { LeaderEpoch::NONE } else { view.epoch });
-                recent.begin_at(from);
+            let is_stale = search.with_records && mutant!(Mutant::M141);
+            recent.enter(if is_stale { LeaderEpoch::NONE } else { view.epoch });
+            recent.begin_at(from);
+            if index.check(progress).is_ok()
+                && from >= view.local_from
+                && recent.reserve(&self.key_indexes.recent_budget, end)
+            {
                 let is_quick = search.keys.len() <= INLINE_COUNT_MAX
                     && end.records_since(recent.end) <= INLINE_COUNT_MAX as i64
                     && (is_stale || recent.read_to(&index, end, false));

@@ -45,6 +45,8 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const DISK_MARGIN_BYTES: u64 = 256 << 20;
 /// Each holds a few megabytes and a core.
 const STEPS_AT_ONCE: usize = 2;
+/// For the [`Recent`] records of all partitions, at about 150 bytes each.
+const RECENT_OFFSETS_MAX: usize = 400_000;
 
 /// The indexes of one broker.
 #[derive(derive_more::Debug)]
@@ -58,6 +60,7 @@ pub(crate) struct KeyIndexes {
     open: watch::Sender<Open>,
     keeping: tokio::sync::Mutex<Keeping>,
     steps: Arc<Semaphore>,
+    pub(crate) recent_budget: Arc<Semaphore>,
 }
 
 #[derive(Default)]
@@ -87,6 +90,7 @@ impl KeyIndexes {
             open: watch::Sender::default(),
             keeping: tokio::sync::Mutex::default(),
             steps: Arc::new(Semaphore::new(STEPS_AT_ONCE)),
+            recent_budget: Arc::new(Semaphore::new(RECENT_OFFSETS_MAX)),
         })
     }
 

@@ -145,9 +145,7 @@ impl Index {
         let this = Arc::clone(self);
         let after = blocking(move || this.apply(before, &view, fetched)).await?;
         self.progress.send_replace(after);
-        if let Ok(mut recent) = self.recent.try_lock() {
-            recent.begin_at(after.offset);
-        }
+        self.recent.lock().await.begin_at(after.offset);
         let is_behind = before.offset < after.offset && after.offset < view.offsets.last_stable();
         Ok(if is_behind { Duration::ZERO } else { GATHER_TIME })
     }

@@ -4,15 +4,19 @@
 //! needs them, so a writer pays nothing.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use thalweg_record::{BatchError, BatchHeader, Batches, ControlRecord};
 use thalweg_storage::Chunk;
 use thalweg_types::{LeaderEpoch, Offset, ProducerId, TransactionResult};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::index::Index;
 use super::store::{KeyHash, Version};
 
 const READ_BYTES: usize = 4 << 20;
+/// So many offsets need no share of the broker's budget, so that a quiet partition never waits for busy ones.
+const FREE_OFFSETS: usize = 256;
 
 pub(crate) struct Recent {
     /// Uncommitted records may be gone in a later epoch.
@@ -23,6 +27,7 @@ pub(crate) struct Recent {
     seen: HashMap<KeyHash, Vec<Seen>>,
     /// The records of open transactions.
     open: HashMap<ProducerId, Vec<(KeyHash, Offset)>>,
+    share: Option<OwnedSemaphorePermit>,
 }
 
 #[derive(Clone, Copy)]
@@ -35,7 +40,14 @@ pub(crate) struct Seen {
 impl Default for Recent {
     fn default() -> Self {
         let (start, end) = (Offset::ZERO, Offset::ZERO);
-        Self { epoch: LeaderEpoch::NONE, start, end, seen: HashMap::new(), open: HashMap::new() }
+        Self {
+            epoch: LeaderEpoch::NONE,
+            start,
+            end,
+            seen: HashMap::new(),
+            open: HashMap::new(),
+            share: None,
+        }
     }
 }
 
@@ -65,6 +77,19 @@ impl Recent {
                 !seen.is_empty()
             });
         }
+    }
+
+    /// Takes a permit for each offset up to `end`. Returns whether the budget had them.
+    pub(crate) fn reserve(&mut self, budget: &Arc<Semaphore>, end: Offset) -> bool {
+        let count = usize::try_from(end.records_since(self.start)).unwrap_or(0);
+        let held = self.share.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+        let lacking = u32::try_from(count.saturating_sub(FREE_OFFSETS + held)).unwrap_or(u32::MAX);
+        let Ok(mut share) = Arc::clone(budget).try_acquire_many_owned(lacking) else {
+            return false;
+        };
+        self.share.take().into_iter().for_each(|held| share.merge(held));
+        self.share = share.split(count.saturating_sub(FREE_OFFSETS));
+        true
     }
 
     /// Reads on, by a few megabytes at most. Returns whether it has got to `end`.

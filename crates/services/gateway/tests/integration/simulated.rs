@@ -34,7 +34,7 @@ use process::Trace;
 use report::{Event, Rule};
 
 const SEEDS: u64 = 16;
-const BUG_SEEDS_MAX: u64 = 26;
+const BUG_SEEDS_MAX: u64 = 40;
 
 #[test]
 fn the_rules_hold_on_many_seeds() {
