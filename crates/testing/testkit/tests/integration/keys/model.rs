@@ -8,7 +8,7 @@ use thalweg_proto::producer::v1::{
     EndTransactionRequest, InitProducerRequest, ProduceRequest, TransactionResult,
 };
 use thalweg_testkit::network::Party::Broker;
-use thalweg_testkit::{Cluster, Dice, Operator as _, Shape, wait_until};
+use thalweg_testkit::{Cluster, Dice, Operator as _, Shape, finish, wait_until};
 use thalweg_types::ErrorCode;
 
 use super::{Keys, TOPIC, patiently, write};
@@ -136,7 +136,12 @@ impl Run {
                 ));
                 self.map.retain(|_, row| row.partition != partition || row.offset >= before);
             }
-            4 => drop(self.cluster.ok("erase --accept-data-loss")),
+            4 => {
+                // Without compaction it rightly fails, because deleted values stay in their segments.
+                let erased = finish(&mut self.cluster.command_of("erase --accept-data-loss"), b"");
+                assert!(erased.status.success() || !self.is_compacted, "{erased:?}");
+                assert!(!erased.stderr.contains("key index"), "{erased:?}");
+            }
             5 => {
                 let first = self.dice.below(3) as usize;
                 let [one, two] = [0, 1].map(|it| self.cluster.id_of_broker(1 + (first + it) % 3));
@@ -257,8 +262,16 @@ async fn a_compacted_and_tiered_topic_is_like_a_map() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes; part of make soak"]
-async fn every_kind_of_topic_is_like_a_map() {
-    for seed in 4..12 {
+async fn compacted_topics_are_like_a_map() {
+    for seed in [4, 6, 8, 10] {
+        compare(seed, 2).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes minutes; part of make soak"]
+async fn other_topics_are_like_a_map() {
+    for seed in [5, 7, 9, 11] {
         compare(seed, 2).await;
     }
 }
