@@ -21,7 +21,8 @@ pool = ThreadPoolExecutor(start.concurrency)
 
 def transform(record: c.Record) -> c.NewRecord:
     # Your work goes here. It may take five minutes.
-    time.sleep(float(os.getenv("WORK_SECONDS", "0")))
+    if seconds := os.getenv("WORK_SECONDS"):
+        time.sleep(float(seconds))
     # A null is not an empty value: it deletes its key from a compacted topic.
     return c.NewRecord(
         key=record.key if record.HasField("key") else None,

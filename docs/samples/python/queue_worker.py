@@ -24,7 +24,8 @@ def do(delivery: q.Delivery) -> q.Settlement:
     if not delivery.record.HasField("value"):
         return q.Settlement(token=delivery.token, verdict=q.VERDICT_REJECT, cause="it has no value")
     # Your work goes here. It may take five minutes.
-    time.sleep(float(os.getenv("WORK_SECONDS", "0")))
+    if seconds := os.getenv("WORK_SECONDS"):
+        time.sleep(float(seconds))
     print(delivery.record.value.decode(errors="replace"), flush=True)
     return q.Settlement(token=delivery.token, verdict=q.VERDICT_ACCEPT)
 

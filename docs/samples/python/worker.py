@@ -19,7 +19,8 @@ start = c.SubscribeStart(group_id=group, topics=[topic], paced=True)
 
 def handle(record: c.Record) -> None:
     # Your work goes here. It may take five minutes.
-    time.sleep(float(os.getenv("WORK_SECONDS", "0")))
+    if seconds := os.getenv("WORK_SECONDS"):
+        time.sleep(float(seconds))
     line = record.key + b"=" + record.value if record.HasField("value") else record.key
     print(line.decode(errors="replace"), flush=True)
 
