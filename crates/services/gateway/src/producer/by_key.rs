@@ -33,17 +33,25 @@ pub(super) async fn write(
         if count == Some(1) { Vec::new() } else { brokers.find_keys(&keys).await?.concat() };
     let own = call.partition.0;
     let here = found.iter().find(|it| it.partition == own && !it.is_tombstone);
-    match (found.first().filter(|it| it.partition != own), here) {
-        (Some(newest), _) if !newest.is_tombstone => Err(elsewhere(order, own, newest.partition)),
+    let refusal = match (found.first().filter(|it| it.partition != own), here) {
+        (Some(newest), _) if !newest.is_tombstone => elsewhere(order, own, newest.partition),
         // The key is deleted, although this partition still has an older value.
         (Some(_), Some(older)) if expected == Offset::NONE => {
-            brokers.write_key(call, key, Offset(older.offset)).await
+            return brokers.write_key(call, key, Offset(older.offset)).await;
         }
         (Some(_), Some(_)) => {
             let error = Error::new(ErrorCode::InvalidUpdateVersion, "the key has been deleted");
-            Err(Error { key_offset: Some(Offset::NONE.0), ..error.not_applied() })
+            Error { key_offset: Some(Offset::NONE.0), ..error.not_applied() }
         }
-        _ => brokers.write_key(call, key, expected).await,
+        _ => return brokers.write_key(call, key, expected).await,
+    };
+    if order.request_id.is_none() {
+        return Err(refusal);
+    }
+    // An earlier attempt may have succeeded before the key went to the other partition.
+    match brokers.write_key(call, key, ProduceCall::LOOK_UP).await {
+        Err(error) if error.code == ErrorCode::InvalidUpdateVersion => Err(refusal),
+        repeat => repeat,
     }
 }
 

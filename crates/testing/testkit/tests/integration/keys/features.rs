@@ -229,7 +229,9 @@ async fn a_key_that_another_partitioner_has_placed_is_replaced_and_deleted_for_g
     }
 
     // A tombstone elsewhere deletes the key too, so it can be created again.
-    keys.produce(write("apple", Some("again"), Some(-1))).await.unwrap();
+    let again =
+        ProduceRequest { request_id: "again".into(), ..write("apple", Some("again"), Some(-1)) };
+    keys.produce(again.clone()).await.unwrap();
     let before = keys.get("apple").await.key_offset;
     keys.produce(ProduceRequest { partition: Some((own + 2) % 4), ..write("apple", None, None) })
         .await
@@ -240,4 +242,10 @@ async fn a_key_that_another_partitioner_has_placed_is_replaced_and_deleted_for_g
     );
     keys.produce(write("apple", Some("last"), Some(-1))).await.unwrap();
     assert_eq!(keys.value("apple").await.as_deref(), Some("last"));
+
+    load(&server, &format!("--partition {other}"), "apple=moved");
+    assert!(keys.produce(again.clone()).await.unwrap().duplicate);
+    let refusal =
+        keys.produce(ProduceRequest { request_id: "new".into(), ..again }).await.unwrap_err();
+    assert!(refusal.message.contains(&format!("write to partition {other}")), "{refusal:?}");
 }
