@@ -73,7 +73,7 @@ pub(crate) struct Open {
 #[derive(Default)]
 struct Keeping {
     store: Option<Store>,
-    /// Whether the folder is known not to exist.
+    /// Whether the folder is known to hold no store and no salt.
     is_empty: bool,
     /// What the store took when the disk ran short. Without room for that, it would only be built and dropped again.
     dropped_bytes: u64,
