@@ -88,6 +88,7 @@ pub(super) struct Table {
     pub(super) progress: Progress,
 }
 
+#[derive(Default)]
 pub(super) struct Changes {
     pub(super) stay: HashSet<TopicIdPartition>,
     /// These begin anew if they are also `missing`.
@@ -114,7 +115,8 @@ impl Folder {
         let arranged =
             arranged.unwrap_or_else(|_| Err(io::Error::other("the store has panicked").into()));
         if arranged.is_err() {
-            self.remove_stores()?;
+            // The salts go too, because a new table would not know that the old one had erased keys.
+            self.try_arrange(None, &Changes::default())?;
         }
         arranged
     }
